@@ -81,7 +81,7 @@ jobs:
     name: Pack
     needs: build
     runs-on: ubuntu-24.04
-    timeout-minutes: 10
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
@@ -95,6 +95,12 @@ jobs:
       - name: The pages know of the release
         if: github.ref_type == 'tag' || inputs.release
         run: '! grep --recursive --line-number --include="*.md" "Until it is on npm" README.md docs'
+      - uses: dtolnay/rust-toolchain@3c5f7ea28cd621ae0bf5283f0e981fb97b8a7af9 # master
+        with:
+          toolchain: ${{ env.RUST_VERSION }}
+      - run: cargo install --locked cargo-about@0.9.3 --features cli
+      - run: cargo install --locked cargo-cyclonedx@0.5.10
+      - run: scripts/release/licences.sh addons
       - run: node scripts/release/pack.mjs addons
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

@@ -1,6 +1,7 @@
 // `node scripts/release/pack.mjs <folder with the seven addons>` writes the tarballs of quorlock and quorlock-redlock
-// (packages/redlock) to the current folder. It fails if an addon is missing or invalid. GITHUB_REPOSITORY must name the
-// repository as owner/name, which it does in every GitHub Actions workflow.
+// (packages/redlock) to the current folder. It fails if an addon is missing or invalid, or if licences.sh has not
+// written its files beside the addons. GITHUB_REPOSITORY must name the repository as owner/name, which it does in every
+// GitHub Actions workflow.
 
 import { execSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -15,11 +16,14 @@ import { addonNames, validateAddons } from './addons.mjs'
 /** The addon for Linux x64 compresses to 2.2 MB. As with `sizeLimitBytes`, each of the seven may take twice that. */
 const packedLimitBytes = 7 * 2 * 2_200_000
 
+const licenceFiles = ['THIRD_PARTY_LICENSES', 'crates.cdx.json']
+
 const [addons] = process.argv.slice(2)
 if (addons === undefined) fail(['Name the folder that holds the addons.'])
 const { GITHUB_REPOSITORY: repository } = process.env
 if (!repository) fail(['Set GITHUB_REPOSITORY to owner/name: on npm, the links of the README lead there.'])
-const problems = validateAddons(addons)
+const missing = licenceFiles.filter((name) => !existsSync(join(addons, name)))
+const problems = [...validateAddons(addons), ...missing.map((name) => `${name} is missing: run licences.sh.`)]
 if (problems.length > 0) fail(problems)
 
 await ensureDist()
@@ -28,6 +32,7 @@ const { filename, size } = pack('.', (folder) => {
   copyFiles(folder)
   rmSync(join(folder, 'native'), { recursive: true })
   for (const name of addonNames) cpSync(join(addons, name), join(folder, 'native', name))
+  for (const name of licenceFiles) cpSync(join(addons, name), join(folder, name))
 })
 if (size > packedLimitBytes) fail([`${filename} has ${size} bytes, the limit is ${packedLimitBytes}.`])
 console.log(`${filename}: ${(size / 1e6).toFixed(1)} MB`)
@@ -57,6 +62,7 @@ function pack(source, fill) {
  */
 function adaptManifest(path) {
   const { scripts, devDependencies, overrides, ...manifest } = JSON.parse(readFileSync(path, 'utf8'))
+  if (manifest.name === 'quorlock') manifest.files.push(...licenceFiles)
   manifest.repository = { ...manifest.repository, type: 'git', url: `git+https://github.com/${repository}.git` }
   writeFileSync(path, `${JSON.stringify(manifest, null, 2)}\n`)
 }

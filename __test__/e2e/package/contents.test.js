@@ -23,16 +23,16 @@ describe('the packed package', () => {
     folder = installed()
   })
 
-  test('the npm package contains the licences, the README, the changelog and the security policy', () => {
+  test('the npm package contains the licence, the README, the changelog and the security policy', () => {
     const paths = files.map((file) => file.path)
-    for (const wanted of ['README.md', 'CHANGELOG.md', 'SECURITY.md', 'LICENSE', 'THIRD_PARTY_LICENSES']) {
+    for (const wanted of ['README.md', 'CHANGELOG.md', 'SECURITY.md', 'LICENSE']) {
       assert.ok(paths.includes(wanted), `${wanted} is missing`)
     }
   })
 
   test('the npm package contains no unexpected files', () => {
     const belongs =
-      /^(index\.(js|d\.ts)|dist\/[\w/.-]+\.(m?js(\.map)?|d\.m?ts)|lib\/[\w/.-]+\.m?ts|lib\/metrics\/(grafana\.json|alerts\.yml)|native\/quorlock\.[\w-]+\.node|docs\/(start|guide|nestjs|recipes|operations|explanation|reference)\/[a-z-]+\.md|docs\/[A-Z]+\.md|examples\/(recipes|three-redis)\/.+|[A-Z_]+(\.md)?|docs\/crates\.cdx\.json|package\.json)$/
+      /^(index\.(js|d\.ts)|dist\/[\w/.-]+\.(m?js(\.map)?|d\.m?ts)|lib\/[\w/.-]+\.m?ts|lib\/metrics\/(grafana\.json|alerts\.yml)|native\/quorlock\.[\w-]+\.node|docs\/(start|guide|nestjs|recipes|operations|explanation|reference)\/[a-z-]+\.md|docs\/[A-Z]+\.md|examples\/(recipes|three-redis)\/.+|[A-Z_]+(\.md)?|package\.json)$/
     assert.deepEqual(
       files.map((file) => file.path).filter((name) => !belongs.test(name)),
       [],

@@ -62,6 +62,7 @@ test("a tarball from `npm pack` in a clone has no install scripts, and the clone
 })
 
 describe('packing a release', () => {
+  const licenceFiles = ['THIRD_PARTY_LICENSES', 'crates.cdx.json']
   let folder
   let validateAddons
 
@@ -94,6 +95,13 @@ describe('packing a release', () => {
 
   beforeEach(() => {
     for (const [platform, content] of Object.entries(addons)) write(platform, content)
+    for (const name of licenceFiles) fs.writeFileSync(path.join(folder, name), name)
+  })
+
+  test('the release script refuses to pack the addons without the licences of their crates', () => {
+    fs.rmSync(path.join(folder, 'THIRD_PARTY_LICENSES'))
+    const { status, stderr } = pack(temporaryFolder('release'))
+    assert.deepEqual([status, stderr], [1, 'THIRD_PARTY_LICENSES is missing: run licences.sh.\n'])
   })
 
   test('the release script packs one tarball with the addons of all supported platforms', () => {
@@ -114,7 +122,8 @@ describe('packing a release', () => {
     })
     assert.equal(JSON.parse(manifest).scripts, undefined)
     assert.equal(JSON.parse(manifest).repository.url, 'git+https://github.com/someone/quorlock.git')
-    for (const name of ['package/README.md', 'package/LICENSE', 'package/index.js']) assert.ok(files.includes(name))
+    for (const name of ['README.md', 'LICENSE', 'index.js', ...licenceFiles])
+      assert.ok(files.includes(`package/${name}`))
   })
 
   test('the tarball of quorlock-redlock has its compiled entry and declarations, but no sources or scripts', () => {
