@@ -707,8 +707,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 }
 
 /** Whether a call's policy consists of nothing but its `wait` and the delays of its instance. */
-function isPlainWait({ outageWait, retryCount, retryDelay }: RetryPolicy, instance: RetryPolicy): boolean {
-  return outageWait === undefined && retryCount === undefined && retryDelay === instance.retryDelay
+function isPlainWait({ outageWait, limit, retryDelay }: RetryPolicy, instance: RetryPolicy): boolean {
+  return outageWait === undefined && limit === undefined && retryDelay === instance.retryDelay
 }
 
 /** A call with a wait of its own has already spent that on any outage. */

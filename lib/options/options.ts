@@ -22,7 +22,6 @@ import {
 } from '../errors/validate'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { type Clock, systemClock } from '../runtime/clock'
-import { loadNative } from '../runtime/load-native'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
 import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
@@ -82,8 +81,8 @@ export interface RetryPolicy {
   readonly wait: number
   /** How much of `wait` the call may spend while too few nodes can vote. Without it, the call may spend all of it. */
   readonly outageWait?: number
-  /** How many times the call may retry by polling. Without it, there is no limit. */
-  readonly retryCount?: number
+  /** How many times the call may retry by polling, and the sum of that many delays before jitter. */
+  readonly limit?: { readonly count: number; readonly totalDelay: number }
   /** The first delay. Each later one is twice as long, up to `retryDelayMax`. */
   readonly retryDelay: number
   readonly retryDelayMax: number
@@ -641,13 +640,27 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
 
   const delay = retryDelay ?? base.retryDelay
   const retryDelayMax = Math.max(base.retryDelayMax, delay)
+  const delays = { retryDelay: delay, retryDelayMax }
+  const limitTo = (count: number) => ({ count, totalDelay: sumOfDelays(count, delay, retryDelayMax) })
 
   if (retryCount !== undefined) {
-    const timeout = wait ?? loadNative().sumOfDelays(retryCount, delay, retryDelayMax)
-    return { retryDelay: delay, retryDelayMax, retryCount, wait: timeout }
+    const limit = limitTo(retryCount)
+    return { ...delays, limit, wait: wait ?? limit.totalDelay }
   }
-  if (wait !== undefined) return { retryDelay: delay, retryDelayMax, wait }
-  return { ...base, retryDelay: delay, retryDelayMax }
+  if (wait !== undefined) return { ...delays, wait }
+  return base.limit ? { ...base, ...delays, limit: limitTo(base.limit.count) } : { ...base, ...delays }
+}
+
+/** The total of the first `count` delays of the exponential backoff, in milliseconds and without jitter. */
+function sumOfDelays(count: number, firstDelay: number, maxDelay: number): number {
+  let sum = 0
+  let delay = firstDelay
+  for (let retry = 0; retry < count; retry += 1) {
+    if (delay >= maxDelay) return sum + (count - retry) * maxDelay
+    sum += delay
+    delay *= 2
+  }
+  return sum
 }
 
 /** Returns a copy of the request that waits for `wait` milliseconds. */

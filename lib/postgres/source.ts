@@ -30,7 +30,6 @@ import {
   type Settings,
 } from '../options/options'
 import { now, setTimeout } from '../runtime/clock'
-import { loadNative } from '../runtime/load-native'
 import type * as api from '../types'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
 import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
@@ -173,11 +172,11 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { pool, answerTimeoutMs } = this.settings
 
     let backoffMs = retry.retryDelay
-    let retriesLeft = retry.retryCount ?? Infinity
+    let retriesLeft = retry.limit?.count ?? Infinity
     let sharedByOthers: string | null = null
 
     // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
-    const lastRetryAt = now() + loadNative().sumOfDelays(retry.retryCount ?? 0, retry.retryDelay, retry.retryDelayMax)
+    const lastRetryAt = now() + (retry.limit?.totalDelay ?? 0)
 
     for (let attempts = 1; ; attempts += 1) {
       let failure: CodedError | null = null

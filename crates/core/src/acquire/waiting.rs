@@ -25,7 +25,7 @@ const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 pub(super) struct Retries {
     /// How often the call has polled, which determines its backoff.
     polls: u32,
-    /// The rounds after the first that no notification caused. [`max_retries`](crate::RetryPolicy) limits them.
+    /// The rounds after the first that no notification caused. A [`RetryLimit`](crate::RetryLimit) counts them.
     unprompted_rounds: u32,
 }
 
@@ -144,7 +144,7 @@ impl Acquisition {
     fn update_expiry(&mut self, context: &mut CallContext<'_>) {
         // A limited number of retries has to last for the whole wait. A holder that renews its lock would use them up
         // with expiries that never happen.
-        if self.params.retry.max_retries.is_some() && !self.remote.is_queued() {
+        if self.params.retry.limit.is_some() && !self.remote.is_queued() {
             return;
         }
 
@@ -169,7 +169,7 @@ impl Acquisition {
     }
 
     fn retries_left(&self) -> u32 {
-        self.params.retry.max_retries.map_or(u32::MAX, |max| max.saturating_sub(self.retries.unprompted_rounds))
+        self.params.retry.limit.map_or(u32::MAX, |limit| limit.count.saturating_sub(self.retries.unprompted_rounds))
     }
 
     /// Begins a round that no notification has caused, if the call may still retry.
@@ -241,11 +241,11 @@ impl Acquisition {
         let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
-        if let Some(max_retries) = retry.max_retries
+        if let Some(limit) = retry.limit
             && !self.remote.is_queued()
             && self.retries_left() == 1
         {
-            poll = poll.max(self.deadlines.began() + retry.total_delay(max_retries));
+            poll = poll.max(self.deadlines.began() + limit.total_delay);
         }
 
         self.effective_deadline().map_or(poll, |deadline| poll.min(deadline))

@@ -84,9 +84,16 @@ pub struct RetryPolicy {
     pub delay_max: Duration,
     /// How much of `wait` the call may spend while no quorum can vote.
     pub outage_wait: Duration,
-    /// How many times the call may retry by polling. Attempts after a notification do not count. With `None`, it
-    /// retries until `wait` ends.
-    pub max_retries: Option<u32>,
+    /// With `None`, the call retries until `wait` ends.
+    pub limit: Option<RetryLimit>,
+}
+
+/// How many times a call may retry by polling. Attempts after a notification do not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RetryLimit {
+    pub count: u32,
+    /// The sum of that many delays, before jitter.
+    pub total_delay: Duration,
 }
 
 impl RetryPolicy {
@@ -96,11 +103,11 @@ impl RetryPolicy {
         delay: Duration::ZERO,
         delay_max: Duration::ZERO,
         outage_wait: Duration::ZERO,
-        max_retries: None,
+        limit: None,
     };
 
     pub fn new(wait: Duration, delay: Duration, delay_max: Duration) -> Self {
-        Self { wait, delay, delay_max, outage_wait: wait, max_retries: None }
+        Self { wait, delay, delay_max, outage_wait: wait, limit: None }
     }
 
     /// Limits the time that the call waits while no quorum can vote. `None` allows the whole `wait`.
@@ -112,14 +119,6 @@ impl RetryPolicy {
     pub fn backoff(&self, polls: u32) -> Duration {
         let factor = 1u32.checked_shl(polls).unwrap_or(u32::MAX);
         self.delay.saturating_mul(factor).min(self.delay_max)
-    }
-
-    /// The sum of the first `polls` delays, before jitter.
-    pub fn total_delay(&self, polls: u32) -> Duration {
-        // After 32 doublings, every delay has reached the limit.
-        let doublings = polls.min(u32::BITS);
-        let sum: Duration = (0..doublings).map(|poll| self.backoff(poll)).sum();
-        sum.saturating_add(self.delay_max.saturating_mul(polls - doublings))
     }
 }
 

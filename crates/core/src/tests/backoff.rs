@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fixture::{Fixture, OTHER_LOCK, SeededPlatform, ms, params};
-use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, RetryPolicy};
+use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, RetryLimit, RetryPolicy};
 
 /// Runs a call for a key that another client holds throughout. Returns when each attempt began and when the call
 /// failed, both relative to its start.
@@ -47,7 +47,8 @@ fn the_backoff_doubles_up_to_its_cap_and_the_last_attempt_is_at_the_deadline() {
 fn a_call_with_limited_retries_ends_after_the_sum_of_their_backoffs_or_at_its_deadline() {
     for (wait, max_retries, end) in [(350, 3, 350), (10_000, 3, 350), (10_000, 0, 0), (6550, 10, 6550)] {
         for seed in 0..20 {
-            let retry = RetryPolicy { max_retries: Some(max_retries), ..RetryPolicy::new(ms(wait), ms(50), ms(1000)) };
+            let limit = Some(RetryLimit { count: max_retries, total_delay: ms(end) });
+            let retry = RetryPolicy { limit, ..RetryPolicy::new(ms(wait), ms(50), ms(1000)) };
             let (times, ended) = record_attempts(seed, retry);
             assert_eq!((times.len(), ended), (1 + max_retries as usize, ms(end)), "{times:?}");
         }

@@ -867,7 +867,8 @@ fn a_call_without_retries_left_still_waits_for_its_notification() {
     let holder = processes.take_only_grant();
     processes.acquire_count = 0;
 
-    let retry = RetryPolicy { max_retries: Some(0), ..RetryPolicy::new(ms(10_000), ms(50), ms(1000)) };
+    let limit = Some(crate::RetryLimit { count: 0, total_delay: ms(0) });
+    let retry = RetryPolicy { limit, ..RetryPolicy::new(ms(10_000), ms(50), ms(1000)) };
     let slot = processes.acquire(1, AcquireParams { retry, ..long_wait("k") });
     processes.advance(ms(4000));
     assert_eq!(processes.acquire_count, 1);
