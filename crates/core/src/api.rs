@@ -49,7 +49,7 @@ pub struct AcquireParams {
 pub struct Overtime {
     /// While the votes are split, or come too late.
     pub undecided: Duration,
-    /// While too few nodes can vote.
+    /// How much of that time may pass at a stretch while too few nodes can vote.
     pub outage: Duration,
 }
 

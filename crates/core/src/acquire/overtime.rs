@@ -26,6 +26,8 @@ const MAX_BACKOFF: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct OvertimeProgress {
     began: Instant,
+    /// Since when all attempts have found too few nodes available.
+    outage_since: Option<Instant>,
     backoff: Duration,
 }
 
@@ -33,22 +35,26 @@ impl Acquisition {
     /// Returns the acquisition that takes this one's place after its `failure`, or `None` if that ends the call.
     pub(crate) fn next_attempt(&self, context: &mut CallContext<'_>, failure: AcquireFailure) -> Option<Self> {
         let overtime = self.params.overtime?;
-        let period = match failure {
+        let is_outage = match failure {
             AcquireFailure::Contended => return None,
-            AcquireFailure::Unavailable => overtime.outage,
-            AcquireFailure::TimedOut | AcquireFailure::Undecided => overtime.undecided,
+            AcquireFailure::Unavailable => true,
+            AcquireFailure::TimedOut | AcquireFailure::Undecided => false,
         };
 
         let now = context.now();
         let wait_end = if self.is_blocking() { now } else { self.deadlines.began() };
-        let progress = self.variations.overtime.unwrap_or(OvertimeProgress { began: wait_end, backoff: FIRST_BACKOFF });
-        let deadline = progress.began + period;
+        let first = OvertimeProgress { began: wait_end, outage_since: None, backoff: FIRST_BACKOFF };
+        let mut progress = self.variations.overtime.unwrap_or(first);
+        progress.outage_since = is_outage.then(|| progress.outage_since.unwrap_or(wait_end));
+
+        let end = progress.began + overtime.undecided;
+        let deadline = progress.outage_since.map_or(end, |since| end.min(since + overtime.outage));
         if now >= deadline {
             return None;
         }
 
         let until = (now + context.random_between(MIN_RETRY_DELAY, progress.backoff)).min(deadline);
-        let progress = OvertimeProgress { backoff: (2 * progress.backoff).min(MAX_BACKOFF), ..progress };
+        progress.backoff = (2 * progress.backoff).min(MAX_BACKOFF);
         let params = AcquireParams { retry: RetryPolicy::NO_WAIT, ..self.params.clone() };
         Some(Self {
             phase: Phase::BackingOff { until },

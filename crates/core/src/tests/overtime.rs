@@ -6,7 +6,7 @@ use crate::{AcquireFailure, AcquireParams, ClientEventKind, EngineInput, LockId,
 const UNDECIDED: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Undecided);
 
 fn try_with_lock() -> AcquireParams {
-    let overtime = Some(Overtime { undecided: ms(1000), outage: ms(3000) });
+    let overtime = Some(Overtime { undecided: ms(1000), outage: ms(400) });
     AcquireParams { retry: RetryPolicy::NO_WAIT, overtime, ..params("k", ms(5000)) }
 }
 
@@ -91,7 +91,7 @@ fn the_overtime_of_a_call_with_a_wait_begins_after_that_wait() {
 fn an_outage_has_a_limit_of_its_own() {
     let mut fixture = Fixture::new(3);
     (0..2).for_each(|node| fixture.report_down(node));
-    assert_eq!(fixture.time_call(try_with_lock()), (UNAVAILABLE, 3000));
+    assert_eq!(fixture.time_call(try_with_lock()), (UNAVAILABLE, 400));
 }
 
 #[test]

@@ -279,6 +279,28 @@ fn a_ticket_is_not_lost_while_a_node_that_may_have_it_cannot_vote() {
 }
 
 #[test]
+fn a_receiver_outlasts_a_short_outage_late_in_its_wait_but_not_a_long_one() {
+    for is_short in [true, false] {
+        let mut fixture = Fixture::new(3);
+        fixture.put_in_transit();
+        fixture.nodes[0].delete("k");
+        fixture.report_down(2);
+
+        let retry = receiver().retry.with_outage(Some(ms(1000)));
+        let slot = fixture.acquire(AcquireParams { retry, ..receiver() });
+        fixture.run_for(ms(3000));
+        fixture.report_down(0);
+        fixture.run_for(ms(500));
+        if is_short {
+            fixture.report_up(2);
+        }
+        let end =
+            if is_short { ClientEventKind::Granted } else { ClientEventKind::Failed(AcquireFailure::Unavailable) };
+        assert_eq!(fixture.run_until_event(slot, ms(1000)), end);
+    }
+}
+
+#[test]
 fn a_receiver_frees_the_last_copy_of_a_ticket_that_is_gone() {
     let mut fixture = Fixture::new(3);
     fixture.put_in_transit();
