@@ -16,7 +16,7 @@ import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { BaseDeclaration, Declaration, LockedMethod, TickMethod } from './declarations'
 import type { WriteLog } from './logger'
 import { RedlockService } from './redlock.service'
-import { validateJobs } from './schedule'
+import { validateJobName, validateJobs } from './schedule'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
 
 /**
@@ -129,7 +129,7 @@ export function resolveRedlock(object: object | undefined, name: string, subject
   }
 
   // An application that provides its Redlocks without RedlockModule has had no check at start-up.
-  validateInstances(container)
+  validateProviders(container)
   return redlock
 }
 
@@ -189,13 +189,22 @@ interface ProviderDeclaration {
   prototype: object
 }
 
+const getClassPrototype = ({ metatype }: InstanceWrapper): object | undefined => metatype?.prototype
+
+/** The scheduler also finds the jobs of objects that come from a factory, or are provided as a value. */
+const getInstancePrototype = ({ instance }: InstanceWrapper): object | undefined =>
+  instance && Object.getPrototypeOf(instance)
+
 /**
  * Yields the declarations of all providers and controllers of an application, including those of their base classes.
  */
-function* walkDeclarations(container: ModulesContainer): Generator<ProviderDeclaration> {
+function* walkDeclarations(
+  container: ModulesContainer,
+  getPrototype = getClassPrototype,
+): Generator<ProviderDeclaration> {
   for (const { providers, controllers } of container.values()) {
     for (const provider of [...providers.values(), ...controllers.values()]) {
-      let prototype: object | null | undefined = provider.metatype?.prototype
+      let prototype = getPrototype(provider)
 
       while (prototype && DECLARATIONS in prototype) {
         for (const declaration of getOwnDeclarations(prototype as Decorated)) yield { declaration, provider, prototype }
@@ -256,24 +265,31 @@ export function validateDeclarations(container: ModulesContainer): void {
     }
   }
 
-  validateInstances(container)
-  validateJobs(listTickMethods(container))
+  validateProviders(container)
 }
 
-export function listTickMethods(container: ModulesContainer): TickMethod[] {
-  return [...walkDeclarations(container)].filter(
+/** Throws if a job with `@OncePerTick` needs a name. Nest must have registered its jobs by now. */
+export function validateJobNames(container: ModulesContainer): void {
+  for (const { provider, declaration } of filterTickMethods(walkDeclarations(container, getInstancePrototype))) {
+    validateJobName(container, provider.instance, declaration.property)
+  }
+}
+
+function filterTickMethods(declarations: Iterable<ProviderDeclaration>): TickMethod[] {
+  return [...declarations].filter(
     (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
   )
 }
 
-/** The applications that have passed `validateInstances`. */
+/** The applications that have passed `validateProviders`. */
 const validatedContainers = new WeakSet<ModulesContainer>()
 
-function validateInstances(container: ModulesContainer): void {
+function validateProviders(container: ModulesContainer): void {
   if (validatedContainers.has(container)) return
 
   const enabled = listDeclarations(container).filter(({ isEnabled }) => isEnabled())
   for (const name of new Set(enabled.map(({ name }) => name))) validateSingleInstance(container, name)
+  validateJobs(filterTickMethods(walkDeclarations(container)))
   validatedContainers.add(container)
 }
 

@@ -12,8 +12,7 @@
 import { Module, type OnApplicationBootstrap, type OnModuleDestroy, type Type } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { Candidate } from './candidate'
-import { listTickMethods } from './discovery'
-import { validateJobNames } from './schedule'
+import { validateJobNames } from './discovery'
 
 /** The candidates of one application, on all of its Redlocks. */
 export class Elections implements OnApplicationBootstrap, OnModuleDestroy {
@@ -30,7 +29,7 @@ export class Elections implements OnApplicationBootstrap, OnModuleDestroy {
 
   onApplicationBootstrap(): void {
     // This is the last reason for which the start can fail, because the scheduler registers its jobs in the same hook.
-    validateJobNames(this.#container, listTickMethods(this.#container))
+    validateJobNames(this.#container)
 
     for (const candidate of this.#candidates) candidate.start()
   }

@@ -104,7 +104,8 @@ function findCronJob(registry: SchedulerRegistry, object: object, property: Prop
   if (name !== undefined) return recurring.get(name)
 
   const known = unnamedJobs.get(registry) ?? new Map<unknown, CronJob>()
-  if (known.has(cronTime)) return known.get(cronTime)
+  const knownJob = known.get(cronTime)
+  if (knownJob !== undefined && [...recurring.values()].includes(knownJob)) return knownJob
 
   const [job, anotherJob] = [...recurring.values()].filter((candidate) => candidate.cronTime.source === cronTime)
   if (anotherJob !== undefined) {
@@ -173,14 +174,8 @@ export function validateJobs(methods: TickMethod[]): void {
   }
 }
 
-/** Throws if the job of one of these methods needs a name. Nest must have registered its jobs by now. */
-export function validateJobNames(container: ModulesContainer, methods: TickMethod[]): void {
+/** Throws if this method is a job that needs a name. Nest must have registered its jobs by now. */
+export function validateJobName(container: ModulesContainer, object: object, property: PropertyKey): void {
   const registry = findSchedulerRegistry(container)
-  if (registry === undefined) return
-
-  for (const { declaration, provider, prototype } of methods) {
-    const method = getMethod(prototype, declaration.property)
-    const isOverridden = method !== getMethod(provider.metatype?.prototype, declaration.property)
-    if (getSchedulerType(method) === CRON && !isOverridden) findCronJob(registry, prototype, declaration.property)
-  }
+  if (registry && getSchedulerType(getMethod(object, property)) === CRON) findCronJob(registry, object, property)
 }

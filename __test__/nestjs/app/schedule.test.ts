@@ -238,7 +238,7 @@ test('a cron tick or a manual call is skipped and logged while the same job is s
 })
 
 test('a @OncePerTick job needs a name if another job has the same schedule', async (t) => {
-  const startWith = async (options: { name?: string }) => {
+  const startWith = async (options: { name?: string }, hasFactory = false) => {
     class Jobs {
       @Cron('0 0 1 1 *')
       async tidy() {}
@@ -248,7 +248,8 @@ test('a @OncePerTick job needs a name if another job has the same schedule', asy
       async report() {}
     }
     const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory(), logger: false })]
-    const module = await Test.createTestingModule({ imports, providers: [Jobs] }).compile()
+    const providers = [hasFactory ? { provide: Jobs, useFactory: () => new Jobs() } : Jobs]
+    const module = await Test.createTestingModule({ imports, providers }).compile()
 
     // An application that has failed to start cannot be closed.
     t.after(async () => {
@@ -259,6 +260,7 @@ test('a @OncePerTick job needs a name if another job has the same schedule', asy
   }
 
   await assert.rejects(startWith({}), /on Jobs\.report: another job has the same schedule, .* { name: 'Jobs\.report' }/)
+  await assert.rejects(startWith({}, true), /on Jobs\.report: another job has the same schedule/)
   await startWith({ name: 'report' })
 })
 
