@@ -101,6 +101,7 @@ const UNSET_IF_EMPTY_OPTIONS = [
   ...NUMERIC_OPTIONS,
   'url',
   'path',
+  'tls',
   'username',
   'password',
   'sentinelUsername',
@@ -219,7 +220,7 @@ function parseMemoryNode(label: string, node: string): ParsedNode {
 
 /**
  * Options often come from environment variables, so this converts numeric strings to numbers. It also drops null and,
- * as ioredis does, treats an empty number, address, user name or password as not set.
+ * as ioredis does, treats an empty string as not set.
  */
 function normalizeNode(node: UnknownObject): NodeInput {
   const normalized: UnknownObject = {}
@@ -298,7 +299,7 @@ function mergeOptions(label: string, fields: NodeFields, input: NodeInput): Node
 function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {}, client?: ForeignClient): ParsedNode {
   const { path, username, password, db = 0, tls } = fields
   const { config, location } =
-    path === undefined ? parseTcpEndpoint(label, fields, input) : parseSocketEndpoint(label, path, fields.family)
+    path === undefined ? parseTcpEndpoint(label, fields, input) : parseSocketEndpoint(label, path)
 
   config.db = validateInteger(`${label}.db`, db, 0, MAX_DB, { unit: '' })
 
@@ -371,9 +372,7 @@ function parseServers(label: string, fields: NodeFields, input: NodeInput): Endp
   return { config: { ...first, seeds }, location: formatAddress(first) }
 }
 
-function parseSocketEndpoint(label: string, path: string, family: unknown): Endpoint {
-  if (family !== undefined) throw invalidArgRedacted(`${label}.family`, 'be absent for a socket path')
-
+function parseSocketEndpoint(label: string, path: string): Endpoint {
   // ioredis mistakes a part of some malformed URLs for a path.
   if (!/^(\.{0,2}\/|\0)[^@\0]*$/.test(path)) throw invalidArgRedacted(label, 'name a socket path, like /run/redis.sock')
 
@@ -397,7 +396,7 @@ function parseSentinels(label: string, fields: NodeFields, serverTls: unknown): 
     sentinelPassword === undefined ? undefined : validatePassword(`${label}.sentinelPassword`, sentinelPassword)
   Object.assign(config, toLogin(username, password))
 
-  if (sentinelTLS !== undefined) {
+  if (sentinelTLS !== undefined && sentinelTLS !== false) {
     assertNoOtherAddress(`${label}.sentinelTLS`, sentinelTLS, fields)
     const reusesServerTls = sentinelTLS === true && typeof serverTls === 'object'
     config.tls = parseTls(`${label}.sentinelTLS`, reusesServerTls ? serverTls : sentinelTLS)

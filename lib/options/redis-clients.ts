@@ -141,7 +141,7 @@ const IOREDIS_TUNING_OPTIONS = [
 const IOREDIS_URL = /^(\/[^?]*|[^/?]*|rediss?:\/\/[^?]*(\?((db|family)=\d+&?)*)?)$/
 
 /**
- * A plain object always means what our own options mean. So that it can double as BullMQ's `connection`, this drops the
+ * A plain object always means what our own options mean. So that it can double as BullMQ's `connection`, this allows the
  * options of ioredis that only tune a client, or that ask for what we do anyway, and refuses those that do not.
  */
 export function fromPlainObject(label: string, node: UnknownObject): TranslatedOptions {
