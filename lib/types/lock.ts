@@ -1,5 +1,5 @@
 // The locks that users hold. These are interfaces rather than classes, so that fallback providers and mocks can
-// implement them. Our own implementations are in lock/lock.ts and calls/create-lock.ts.
+// implement them. Our own implementations are in lock/handle.ts and calls/create-lock.ts.
 
 import type { AcquireOptions, CreateLockOptions, LockKey, WithLockOptions } from './options'
 

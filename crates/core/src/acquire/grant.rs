@@ -42,7 +42,7 @@ impl Acquisition {
         self.dequeue_remote(context, call);
     }
 
-    /// Passes the call's entry in the remote queue on to its lock. See [`RemoteWait::transfer_waiter_id`].
+    /// Passes the call's entry in the remote queue on to its lock.
     pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<(usize, WaiterId)> {
         self.remote.transfer_waiter_id(context, call, &self.params)
     }

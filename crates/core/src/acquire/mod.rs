@@ -156,7 +156,7 @@ enum Phase {
 /// number, and their replies are ignored once another round has begun.
 ///
 /// The rounds are in this file, the time between them is in [`waiting`], and the two ways to end are in [`grant`] and
-/// [`failure`]. Each of the [`Variations`] has a file of its own, whose methods do nothing for other calls.
+/// [`failure`]. The [`Variations`] have files of their own too, whose methods do nothing for other calls.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
     pub(crate) params: AcquireParams,

@@ -194,7 +194,7 @@ impl Engine {
     }
 
     /// Ends all calls of a client that is closing, and frees their slots. Waiting calls are cancelled, and held locks
-    /// are handed over, released or kept.
+    /// are handed over, released or held for their ttl.
     pub fn release_all(&mut self, now: Instant, platform: &mut dyn Platform, client: ClientId) {
         self.context.advance_time(now);
 

@@ -55,7 +55,7 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LocalLease {
     pub(crate) quorum_lease: QuorumLease,
-    /// The call that holds the lock. The slot of a kept lease's holder may already have been freed.
+    /// The call that holds the lock. Once the lock is held for its ttl, that slot may have been freed.
     pub(crate) holder: SlotId,
 
     /// Whether JavaScript has accepted the grant to the current holder.
@@ -65,7 +65,7 @@ pub(crate) struct LocalLease {
     /// How long after the grant, or after a later heartbeat, JavaScript has to accept.
     accept_timeout: Duration,
 
-    /// While the nodes shorten the keys of a kept lock: when the holder's call ends even without their replies.
+    /// While the nodes shorten the keys for `holdForTtl`: when the holder's call ends even without their replies.
     hold_report_deadline: Option<Instant>,
 
     /// The keys as the user gave them. For a semaphore, the key on the nodes is that of the permit.
@@ -107,7 +107,7 @@ impl LocalLease {
         self.quorum_lease.lost().is_some()
     }
 
-    /// Whether the holder is done and the lock is kept until its ttl has passed.
+    /// Whether the holder is done and the lock is held until its ttl has passed.
     pub(crate) fn is_held_for_ttl(&self) -> bool {
         self.quorum_lease.lock().is_held_for_ttl()
     }
@@ -205,7 +205,7 @@ impl LocalLease {
 
     /// Marks the lease as lost if its deadline has passed.
     pub(crate) fn expire_if_due(&mut self, context: &mut CallContext<'_>) {
-        debug_assert!(!self.is_held_for_ttl(), "a kept lease has no holder who could lose it");
+        debug_assert!(!self.is_held_for_ttl(), "no holder is left who could lose it");
 
         if !self.is_lost() && context.now() >= self.quorum_lease.deadline() {
             self.quorum_lease.mark_lost(self.renewal.stop_reason().unwrap_or(LossReason::Expired));
@@ -290,7 +290,7 @@ impl LocalLease {
     /// ttl has passed.
     pub(crate) fn hold_for_ttl(&mut self, context: &mut CallContext<'_>) {
         debug_assert!(self.is_accepted, "only a holder that has accepted its lock can finish");
-        debug_assert!(self.must_be_held_for_ttl(context.now()), "only a valid lease within its ttl is kept");
+        debug_assert!(self.must_be_held_for_ttl(context.now()), "only a valid lease is held for its ttl");
 
         self.quorum_lease.hold_for_ttl(&context.common.redlock);
         self.send_due_requests(context.common);
@@ -303,11 +303,11 @@ impl LocalLease {
         self.report_held_for_ttl(context.common);
     }
 
-    /// Ends the holder's call once the nodes have shortened the keys of a kept lock, or have taken too long. The call
+    /// Ends the holder's call once the nodes have shortened the keys for `holdForTtl`, or have taken too long. The call
     /// waits for the nodes because the process may exit as soon as it ends.
     pub(crate) fn report_held_for_ttl(&mut self, context: &mut EngineContext) {
         let Some(deadline) = self.hold_report_deadline else { return };
-        debug_assert!(self.is_held_for_ttl(), "only a kept lease is reported as kept");
+        debug_assert!(self.is_held_for_ttl(), "the lease is not held for its ttl");
 
         let may_wait = context.now() < deadline && !self.has_hold_ended(context.now());
         if may_wait && self.quorum_lease.lock().is_shortening(&context.redlock) {
@@ -319,7 +319,7 @@ impl LocalLease {
         context.emit(self.holder, ClientEventKind::Released(ReleaseResult::HeldForTtl));
     }
 
-    /// Whether the lock is kept and its ttl has passed.
+    /// Whether the lock has been held for its whole ttl.
     pub(crate) fn has_hold_ended(&self, now: Instant) -> bool {
         self.is_held_for_ttl() && is_due(self.quorum_lease.lock().hold_until, now)
     }
@@ -351,7 +351,7 @@ impl LocalLease {
     /// Grants the lease to the `next` waiter, to which `context` belongs. A renewal in flight continues, and with
     /// fencing the new holder gets the next token of the lease's range.
     pub(crate) fn hand_over(&mut self, context: &mut CallContext<'_>, next: &mut Acquisition) {
-        debug_assert!(!self.is_lost() && !self.is_held_for_ttl(), "a lost or kept lease is never handed over");
+        debug_assert!(!self.is_lost() && !self.is_held_for_ttl(), "a finished lease is never handed over");
 
         let call = context.call;
         next.on_granted(context.common, call, self.quorum_lease.lock().slot);

@@ -87,7 +87,7 @@ pub(crate) struct ReplicatedLock {
     /// The sequence number of the latest requests. A reply carries the number of its request.
     pub(crate) seq: u32,
     /// The sequence number of the latest extension, or of the grant before the first extension. A node whose
-    /// `acked_seq` is lower still has to be extended. `None` once the lock is kept, and so is never extended again.
+    /// `acked_seq` is lower still has to be extended. `None` once the lock is held for its ttl, and so left to expire.
     extension_seq: Option<u32>,
     /// Whether any extension was ever begun.
     was_extended: bool,
@@ -308,7 +308,7 @@ impl ReplicatedLock {
     /// The keys must not last longer either, because this process may exit before it can release them. A pending
     /// renewal cannot undo the shortening, since a node gets its next request only after it has replied to the last.
     pub(crate) fn hold_for_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
-        debug_assert!(self.hold_until.is_some(), "only a lock with `hold_until` can be kept");
+        debug_assert!(self.hold_until.is_some(), "only a lock with `hold_until` can be held for its ttl");
         let Some(hold_until) = self.hold_until else { return };
 
         self.extension_seq = None;
@@ -322,7 +322,7 @@ impl ReplicatedLock {
             }
         }
 
-        // This is the only case in which a key's life is shortened. It is safe because nobody relies on a kept lock.
+        // This is the only case in which a key's life is shortened. It is safe because the holder is done.
         if self.was_extended {
             self.quorum_valid_until = self.quorum_valid_until.min(hold_until);
             for progress in &mut self.progress {
@@ -686,7 +686,7 @@ impl ReplicatedLock {
         self.progress.iter().enumerate().any(is_pending)
     }
 
-    /// Whether a reachable node has yet to shorten the keys of a kept lock.
+    /// Whether a reachable node has yet to shorten the keys for `holdForTtl`.
     pub(crate) fn is_shortening(&self, context: &RedlockContext) -> bool {
         let is_pending =
             |(node, progress): (usize, &Progress)| progress.must_shorten && context.nodes.is_reachable(node);
