@@ -11,7 +11,7 @@ import { closedError, panicError, resetError, startupError, wrongTicketError } f
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
-import type { Lease, ReleaseOutcome } from '../lock/lease'
+import type { ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
 import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
@@ -39,6 +39,7 @@ import { watchExit } from './exit'
 import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
 import type { RedisSource } from './redis-source'
+import { RunningLeases } from './running-leases'
 
 /** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
@@ -108,7 +109,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    * The leases whose `withLock` callback is running. This also protects the call from garbage collection: if the
    * callback waits only for `lock.signal`, nothing else refers to the lock or to the call.
    */
-  readonly #running = new Set<Lease>()
+  readonly #running = new RunningLeases()
 
   /** Whether the client has been drained, so that it grants no more locks. */
   #isDraining = false
@@ -286,7 +287,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    */
   #mayDiscardTicket({ key, holdOptions }: LockRequest): boolean {
     if (holdOptions.ticket === undefined || this.#isClosed) return false
-    return [...this.#running].some((lease) => lease.isTransferred && lease.key === key)
+    return this.#running.some((lease) => lease.isTransferred && lease.key === key)
   }
 
   /** Rejects a call at once. The engine then releases whatever the nodes have granted to it, and frees the slot. */
@@ -325,11 +326,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   // -- Serving the leases (see NativeLease)
 
-  onRunStart(lease: Lease): void {
+  onRunStart(lease: NativeLease): void {
     this.#running.add(lease)
   }
 
-  onRunEnd(lease: Lease): void {
+  onRunEnd(lease: NativeLease): void {
     this.#running.delete(lease)
     // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
     this.#onProgress?.()
@@ -636,10 +637,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    * itself does not, unless it has transferred the lock: a ticket that it fails to send would block the key.
    */
   #hasRunningCallback(): boolean {
-    for (const lease of this.#running) {
-      if (!lease.isReleased || lease.isTransferred) return true
-    }
-    return false
+    return this.#running.some((lease) => !lease.isReleased || lease.isTransferred)
   }
 
   /** Resolves once `isDone()` is true, or after `timeoutMs`. The condition is checked after each completion or loss. */

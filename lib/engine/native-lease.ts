@@ -29,6 +29,8 @@ export class NativeLease extends Lease {
   declare readonly permit: number
   /** Set if too few nodes have confirmed a transfer. */
   declare transferVotes?: readonly Vote[]
+  /** Belongs to `RunningLeases`, and has a meaning only while the callback of `withLock` runs. */
+  runningIndex = 0
 
   readonly #client: NativeLeaseIssuer
   readonly #id0: number
