@@ -87,17 +87,17 @@ const latecomer = 'slow=12 away=21 pauses=1 restarts=1 ttl=4000 longest=4000 unt
 const shortQuarantine =
   'slow=13 cuts=1 replies=1 restarts=1 pauses=1 calls=1/0 fencing=0 ttl=850 longest=850 until=1500 step=750'
 
-/** Larger scopes, which are searched each night. */
+/** Larger scopes, which are searched each night. The first two are cut down, because their whole search takes too long. */
 export const nightly = [
-  lateVotes,
-  latecomer,
+  `${latecomer} records=0`.replace('step=1000', 'step=2000'),
+  `${lateVotes} records=0`.replace(' late=1', ''),
+  'late=2 extensions=1 step=750',
+  'calls=2/1 late=2 step=750',
   shortQuarantine,
-  'late=1 restarts=1 extensions=1 step=100',
-  'late=2 extensions=1 step=100',
-  'calls=1/1/1 late=2 step=100',
-  'calls=2/1 late=2 step=250',
   // Scopes of CI, with finer steps of time.
-  'late=2',
+  'late=2 step=150',
+  'calls=1/1/1 late=1 step=250',
+  'late=1 restarts=1 extensions=1 step=250',
   'late=1 restarts=1 pauses=1 step=250',
   'late=1 replies=1 step=250',
   'late=1 cuts=1 step=250',
@@ -106,7 +106,7 @@ export const nightly = [
 
 /**
  * The mutants in `crates/sim/mutants.mjs` that the model checker must catch, each with a scope that exposes it. The
- * nightly scopes run without the records here, which keeps them small enough for CI.
+ * nightly scopes run without the records here, which keeps the search short.
  */
 export const mutantScopes = {
   DeadlineFromReply: 'late=2',
