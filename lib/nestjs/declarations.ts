@@ -50,6 +50,8 @@ export interface Election extends BaseDeclaration {
 export interface TickMethod {
   declaration: LockedMethod
   provider: InstanceWrapper
+  /** The prototype of the provider's object. */
+  ownPrototype: object
   /** The prototype that declares the method, which may be that of a base class of the provider. */
   prototype: object
 }

@@ -186,14 +186,15 @@ function missingInstanceMessage(name: string): string {
 interface ProviderDeclaration {
   declaration: Declaration
   provider: InstanceWrapper
+  ownPrototype: object
   prototype: object
 }
 
 const getClassPrototype = ({ metatype }: InstanceWrapper): object | undefined => metatype?.prototype
 
 /** The scheduler also finds the jobs of objects that come from a factory, or are provided as a value. */
-const getInstancePrototype = ({ instance }: InstanceWrapper): object | undefined =>
-  instance && Object.getPrototypeOf(instance)
+const getInstancePrototype = (provider: InstanceWrapper): object | undefined =>
+  provider.instance ? Object.getPrototypeOf(provider.instance) : getClassPrototype(provider)
 
 /**
  * Yields the declarations of all providers and controllers of an application, including those of their base classes.
@@ -204,10 +205,13 @@ function* walkDeclarations(
 ): Generator<ProviderDeclaration> {
   for (const { providers, controllers } of container.values()) {
     for (const provider of [...providers.values(), ...controllers.values()]) {
-      let prototype = getPrototype(provider)
+      const ownPrototype = getPrototype(provider)
+      let prototype = ownPrototype
 
-      while (prototype && DECLARATIONS in prototype) {
-        for (const declaration of getOwnDeclarations(prototype as Decorated)) yield { declaration, provider, prototype }
+      while (ownPrototype && prototype && DECLARATIONS in prototype) {
+        for (const declaration of getOwnDeclarations(prototype as Decorated)) {
+          yield { declaration, provider, ownPrototype, prototype }
+        }
         prototype = Object.getPrototypeOf(prototype)
       }
     }
@@ -266,17 +270,28 @@ export function validateDeclarations(container: ModulesContainer): void {
   }
 
   validateProviders(container)
+  validateTickMethods(container)
+}
+
+const containersWithValidJobs = new WeakSet<ModulesContainer>()
+
+/** Throws if `@OncePerTick` cannot run a job once per tick. Without RedlockModule, the first tick has to check that. */
+export function validateTickMethods(container: ModulesContainer): void {
+  if (containersWithValidJobs.has(container)) return
+
+  validateJobs(listTickMethods(container))
+  containersWithValidJobs.add(container)
 }
 
 /** Throws if a job with `@OncePerTick` needs a name. Nest must have registered its jobs by now. */
 export function validateJobNames(container: ModulesContainer): void {
-  for (const { provider, declaration } of filterTickMethods(walkDeclarations(container, getInstancePrototype))) {
+  for (const { provider, declaration } of listTickMethods(container)) {
     validateJobName(container, provider.instance, declaration.property)
   }
 }
 
-function filterTickMethods(declarations: Iterable<ProviderDeclaration>): TickMethod[] {
-  return [...declarations].filter(
+function listTickMethods(container: ModulesContainer): TickMethod[] {
+  return [...walkDeclarations(container, getInstancePrototype)].filter(
     (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
   )
 }
@@ -289,7 +304,6 @@ function validateProviders(container: ModulesContainer): void {
 
   const enabled = listDeclarations(container).filter(({ isEnabled }) => isEnabled())
   for (const name of new Set(enabled.map(({ name }) => name))) validateSingleInstance(container, name)
-  validateJobs(filterTickMethods(walkDeclarations(container)))
   validatedContainers.add(container)
 }
 

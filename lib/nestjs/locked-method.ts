@@ -13,7 +13,14 @@ import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/opti
 import type { LockKey, WithLockOptions } from '../types'
 import type { BaseDeclaration } from './declarations'
 import type { WithLockDecoratorOptions } from './decorator-types'
-import { findContainers, getOwnDeclarations, injectContainer, resolveRedlock, resolveTtl } from './discovery'
+import {
+  findContainers,
+  getOwnDeclarations,
+  injectContainer,
+  resolveRedlock,
+  resolveTtl,
+  validateTickMethods,
+} from './discovery'
 import { callWithLockContext } from './lock-context'
 import { getMethod, getSchedulerType, identifyTrigger } from './schedule'
 import { isShutdown, runOncePerTick } from './ticks'
@@ -161,7 +168,10 @@ function createWrapper(
 
       if (!isOncePerTick) return await runLocked()
 
-      const trigger = identifyTrigger(findContainers(this)[0], this, property)
+      const [container] = findContainers(this)
+      if (container) validateTickMethods(container)
+
+      const trigger = identifyTrigger(container, this, property)
       return await runOncePerTick(
         { redlock, key, ttl, where, hasStarted: () => hasStarted, tryWithLock: runLocked },
         trigger,

@@ -57,8 +57,8 @@ export interface OncePerTickOptions {
  * some other scheduler, and behaves like {@link TryWithLock} with `holdForTtl: true`.
  *
  * The application does not start if the method has `@Interval`, which each process counts from its own start, if its
- * class needs a request-scoped provider, or if two jobs have the same key. If another job has the same schedule, this
- * one needs the option `name` of `@Cron`.
+ * class needs a request-scoped provider, or if two jobs have the same key or name. If another job has the same schedule,
+ * this one needs the option `name` of `@Cron`. Without `RedlockModule`, these mistakes fail the ticks instead.
  *
  * @param key What to lock, or a function that computes it from the method's arguments and `this`.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.

@@ -63,6 +63,10 @@ export function getSchedulerType(method: unknown): number | undefined {
   return typeof method === 'function' ? Reflect.getOwnMetadata?.('SCHEDULER_TYPE', method) : undefined
 }
 
+function getCronOptions(method: unknown): CronOptions | undefined {
+  return Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method as object)
+}
+
 /** Reads a method by its name. `object` may be the `this` of a method that was called without one. */
 export function getMethod(object: object | undefined, property: PropertyKey): unknown {
   return (object as Record<PropertyKey, unknown> | undefined)?.[property]
@@ -98,8 +102,7 @@ export function identifyTrigger(
  * @throws {Error} if the job has no name, and its schedule does not tell it from the others
  */
 function findCronJob(registry: SchedulerRegistry, object: object, property: PropertyKey): CronJob | undefined {
-  const method = getMethod(object, property) as object
-  const { name, cronTime }: CronOptions = Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', method)
+  const { name, cronTime } = getCronOptions(getMethod(object, property)) ?? {}
   const recurring = new Map([...registry.getCronJobs()].filter(([, job]) => !job.cronTime.realDate))
   if (name !== undefined) return recurring.get(name)
 
@@ -139,15 +142,16 @@ function hasCronJobs(instance: unknown): instance is SchedulerRegistry {
 /** Throws if one of these methods is a job that `@OncePerTick` cannot run once per tick. */
 export function validateJobs(methods: TickMethod[]): void {
   const jobsByKey = new Map<string, string>()
+  const jobsByName = new Map<string, string>()
 
-  for (const { declaration, provider, prototype } of methods) {
+  for (const { declaration, provider, ownPrototype, prototype } of methods) {
     const { property, key, name } = declaration
-    const method = getMethod(provider.metatype?.prototype, property)
+    const method = getMethod(ownPrototype, property)
     const schedulerType = getSchedulerType(method)
     const isOverridden = method !== getMethod(prototype, property)
     if (schedulerType === undefined || isOverridden) continue
 
-    const where = `${provider.metatype?.name}.${String(property)}`
+    const where = `${ownPrototype.constructor.name}.${String(property)}`
     if (schedulerType === INTERVAL) {
       const hint = "Use @Cron, like @Cron('*/10 * * * * *') for every ten seconds"
       throw new Error(`@OncePerTick() on ${where}: each process counts an @Interval from its own start. ${hint}`)
@@ -159,19 +163,32 @@ export function validateJobs(methods: TickMethod[]): void {
       )
     }
 
+    const jobName = getCronOptions(method)?.name
+    const namesake = jobName === undefined ? where : getOrInsert(jobsByName, jobName, where)
+    if (namesake !== where) {
+      const hint = 'Give each class a method of its own, whose @Cron has another name'
+      throw new Error(
+        `@OncePerTick() on ${where}: ${namesake} has the same name, so Nest runs only one of them. ${hint}`,
+      )
+    }
+
     // A key that a function computes for each call cannot be compared in advance.
     if (key === undefined) continue
 
-    const id = JSON.stringify([name, key])
-    const otherJob = jobsByKey.get(id) ?? where
+    const otherJob = getOrInsert(jobsByKey, JSON.stringify([name, key]), where)
     if (otherJob !== where) {
       const hint = 'Give each job its own key'
       throw new Error(
         `@OncePerTick() on ${where}: ${otherJob} has the same key, so each would skip the other's ticks. ${hint}`,
       )
     }
-    jobsByKey.set(id, where)
   }
+}
+
+function getOrInsert(map: Map<string, string>, key: string, value: string): string {
+  const result = map.get(key) ?? value
+  map.set(key, result)
+  return result
 }
 
 /** Throws if this method is a job that needs a name. Nest must have registered its jobs by now. */

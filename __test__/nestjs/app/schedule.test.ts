@@ -264,6 +264,23 @@ test('a @OncePerTick job needs a name if another job has the same schedule', asy
   await startWith({ name: 'report' })
 })
 
+test('two classes cannot inherit one named job, of which Nest would run only one, even if factories create them', async (t) => {
+  class Base {
+    @Cron('0 0 1 1 *', { name: 'report' })
+    @OncePerTick(() => 'lock:report')
+    async run() {}
+  }
+  const providers = [class Sales extends Base {}, class Stock extends Base {}].map((Job) => ({
+    provide: Job,
+    useFactory: () => new Job(),
+  }))
+  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false })]
+  const module = await Test.createTestingModule({ imports, providers }).compile()
+  t.after(() => module.close().catch(() => {}))
+
+  await assert.rejects(module.init(), /on Stock\.run: Sales\.run has the same name/)
+})
+
 test('a job without a name goes on running after the application has added another with the same schedule', async (t) => {
   let runs = 0
   class Job {
