@@ -97,16 +97,6 @@ const URL_OR_OBJECT_OPTIONS: readonly NodeOptionName[] = [
 ]
 
 const NUMERIC_OPTIONS = ['port', 'db', 'family']
-const UNSET_IF_EMPTY_OPTIONS = [
-  ...NUMERIC_OPTIONS,
-  'url',
-  'path',
-  'tls',
-  'username',
-  'password',
-  'sentinelUsername',
-  'sentinelPassword',
-]
 
 const EXPECTED_NODES =
   "be 'memory', a URL like redis://host:6379, or an array of URLs or objects like { host, port } (there is no " +
@@ -226,7 +216,7 @@ function normalizeNode(node: UnknownObject): NodeInput {
   const normalized: UnknownObject = {}
   for (const name of NODE_OPTIONS) {
     const value = node[name] // which may be inherited, like a getter of a class
-    if (value == null || (value === '' && UNSET_IF_EMPTY_OPTIONS.includes(name))) continue
+    if (value == null || value === '') continue
 
     const isNumeric = NUMERIC_OPTIONS.includes(name) && typeof value === 'string' && /^\d+$/.test(value)
     normalized[name] = isNumeric ? Number(value) : value
@@ -286,7 +276,8 @@ function mergeOptions(label: string, fields: NodeFields, input: NodeInput): Node
   if (input.family !== undefined) merged.family = input.family
 
   for (const name of SENTINEL_OPTIONS) {
-    if (input[name] === undefined) continue
+    const isOffAnyway = name === 'sentinelTLS' && input[name] === false && !fields.sentinelTLS
+    if (input[name] === undefined || isOffAnyway) continue
     if (fields.sentinels === undefined) throw invalidArgRedacted(`${label}.${name}`, 'be absent without sentinels')
     merged[name] = input[name]
   }
@@ -396,7 +387,7 @@ function parseSentinels(label: string, fields: NodeFields, serverTls: unknown): 
     sentinelPassword === undefined ? undefined : validatePassword(`${label}.sentinelPassword`, sentinelPassword)
   Object.assign(config, toLogin(username, password))
 
-  if (sentinelTLS !== undefined && sentinelTLS !== false) {
+  if (sentinelTLS !== undefined) {
     assertNoOtherAddress(`${label}.sentinelTLS`, sentinelTLS, fields)
     const reusesServerTls = sentinelTLS === true && typeof serverTls === 'object'
     config.tls = parseTls(`${label}.sentinelTLS`, reusesServerTls ? serverTls : sentinelTLS)
