@@ -28,7 +28,7 @@ export const rules = {
   errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
   loss_detected:
     'Once the replies show that too few nodes hold the key for a quorum, the holder knows that the lock is lost.',
-  ttl_held: 'Nobody acquires a kept lock (`holdForTtl`) until its ttl has passed since the grant.',
+  ttl_held: 'Nobody acquires a lock with `holdForTtl` until its ttl has passed since the grant.',
   reclaim_keeps_locks:
     'No lock is lost because the only node restarts, because nodes reply later than `nodeTimeout`, or because an exclusive waiter sets an intent lock.',
   expires_after_crash:

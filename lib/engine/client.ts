@@ -356,7 +356,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#sendRelease(lease, this.#native.release)
   }
 
-  /** The engine keeps the lock only if its call had `holdForTtl: true`, and releases it otherwise. */
+  /** The engine does so only if its call had `holdForTtl: true`, and releases the lock otherwise. */
   holdForTtl(lease: NativeLease): Promise<ReleaseOutcome> {
     return this.#sendRelease(lease, this.#native.holdForTtl)
   }
@@ -705,8 +705,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 }
 
 /** Whether a call's policy consists of nothing but its `wait` and the delays of its instance. */
-function isPlainWait({ outageWait, limit, retryDelay }: RetryPolicy, instance: RetryPolicy): boolean {
-  return outageWait === undefined && limit === undefined && retryDelay === instance.retryDelay
+function isPlainWait({ outageWait, retries, retryDelay }: RetryPolicy, instance: RetryPolicy): boolean {
+  return outageWait === undefined && retries === undefined && retryDelay === instance.retryDelay
 }
 
 /** A call with a wait of its own has already spent that on any outage. */

@@ -82,7 +82,7 @@ export interface RetryPolicy {
   /** How much of `wait` the call may spend while too few nodes can vote. Without it, the call may spend all of it. */
   readonly outageWait?: number
   /** How many times the call may retry by polling, and the sum of that many delays before jitter. */
-  readonly limit?: { readonly count: number; readonly totalDelay: number }
+  readonly retries?: { readonly count: number; readonly totalDelay: number }
   /** The first delay. Each later one is twice as long, up to `retryDelayMax`. */
   readonly retryDelay: number
   readonly retryDelayMax: number
@@ -644,11 +644,11 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
   const limitTo = (count: number) => ({ count, totalDelay: sumOfDelays(count, delay, retryDelayMax) })
 
   if (retryCount !== undefined) {
-    const limit = limitTo(retryCount)
-    return { ...delays, limit, wait: wait ?? limit.totalDelay }
+    const retries = limitTo(retryCount)
+    return { ...delays, retries, wait: wait ?? retries.totalDelay }
   }
   if (wait !== undefined) return { ...delays, wait }
-  return base.limit ? { ...base, ...delays, limit: limitTo(base.limit.count) } : { ...base, ...delays }
+  return base.retries ? { ...base, ...delays, retries: limitTo(base.retries.count) } : { ...base, ...delays }
 }
 
 /** The total of the first `count` delays of the exponential backoff, in milliseconds and without jitter. */

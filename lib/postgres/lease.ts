@@ -49,7 +49,7 @@ export class PostgresLease extends Lease {
   #endPromise: Promise<'released' | 'unknown'> | null = null
   #isLost = false
   /** Whether the holder is done, and the lock only stays taken because of `holdForTtl`. */
-  #isKept = false
+  #isHeldForTtl = false
 
   constructor(issuer: LeaseIssuer, request: LockRequest, { transaction, attempts, ttlLock, localLock }: LeaseParts) {
     super(issuer, request, request.ttl, attempts)
@@ -72,7 +72,7 @@ export class PostgresLease extends Lease {
     if (reason === undefined || this.#endPromise !== null) return
 
     this.#isLost = true
-    const isNewLoss = !this.#isKept && this.markLost(reason, NO_VOTES)
+    const isNewLoss = !this.#isHeldForTtl && this.markLost(reason, NO_VOTES)
     this.#end()
     if (isNewLoss) this.reportLoss(reason)
   }
@@ -102,7 +102,7 @@ export class PostgresLease extends Lease {
     const remainingMs = this.#keepUntil - now()
     if (this.#isLost || remainingMs <= 0) return this.releaseInStore()
 
-    this.#isKept = true
+    this.#isHeldForTtl = true
     setTimeout(() => this.releaseInStore(), remainingMs).unref()
     return 'heldForTtl'
   }

@@ -172,11 +172,11 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { pool, answerTimeoutMs } = this.settings
 
     let backoffMs = retry.retryDelay
-    let retriesLeft = retry.limit?.count ?? Infinity
+    let retriesLeft = retry.retries?.count ?? Infinity
     let sharedByOthers: string | null = null
 
     // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
-    const lastRetryAt = now() + (retry.limit?.totalDelay ?? 0)
+    const lastRetryAt = now() + (retry.retries?.totalDelay ?? 0)
 
     for (let attempts = 1; ; attempts += 1) {
       let failure: CodedError | null = null

@@ -126,7 +126,7 @@ pub(crate) struct Simulation {
     /// The first violation.
     pub(crate) violation: Option<Violation>,
 
-    /// For `ttl_held`: until when nobody may acquire a kept lock, by permit index.
+    /// For `ttl_held`: until when nobody may acquire a lock with `holdForTtl`, by permit index.
     pub(crate) hold_until: BTreeMap<usize, Time>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,

@@ -523,7 +523,7 @@ impl Acquisition {
         !context.nodes().young_voters().is_empty() && self.choose_rule(context) == RoundRule::Normal
     }
 
-    /// The TTL to request from the nodes. A kept lock has to last for its whole TTL counted from the grant, so it needs
+    /// The TTL to request from the nodes. A lock with `holdForTtl` has to last for its whole TTL counted from the grant, so it needs
     /// a margin for the duration of the round and for clock drift.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
         let AcquireParams { ttl, hold_for_ttl, .. } = self.params;

@@ -251,7 +251,7 @@ impl RemoteWait {
     /// `None` if the entry does not stay.
     ///
     /// The entry of an exclusive holder of a single key stays until the release, so that later waiters see that
-    /// somebody is ahead of them. A kept lock is only released once its ttl has passed, which may be long after its
+    /// somebody is ahead of them. A lock with `holdForTtl` is only released once its ttl has passed, which may be long after its
     /// call has ended, so its entry does not stay.
     pub(super) fn transfer_waiter_id(
         &mut self,

@@ -289,7 +289,7 @@ impl LocalLease {
     /// Begins to keep the lock, because the holder is done. Renewals stop, and no other call gets the lock before its
     /// ttl has passed.
     pub(crate) fn hold_for_ttl(&mut self, context: &mut CallContext<'_>) {
-        debug_assert!(self.is_accepted, "only a holder that has accepted its lock can finish");
+        debug_assert!(self.is_accepted, "only a holder that has accepted its lock can be done with it");
         debug_assert!(self.must_be_held_for_ttl(context.now()), "only a valid lease is held for its ttl");
 
         self.quorum_lease.hold_for_ttl(&context.common.redlock);

@@ -1,4 +1,4 @@
-//! Kept locks (`holdForTtl`), which stay taken until their TTL has passed since the grant, even if the user's function
+//! Locks with `holdForTtl`, which stay taken until their TTL has passed since the grant, even if the user's function
 //! finishes earlier.
 
 use super::fixture::{Fixture, config, long_wait, ms, params};
@@ -6,7 +6,7 @@ use crate::{AcquireParams, ClientEventKind, Config, EngineInput, LockId, Release
 
 const KEPT: ClientEventKind = ClientEventKind::Released(ReleaseResult::HeldForTtl);
 
-fn kept(ttl_ms: u64) -> AcquireParams {
+fn with_hold_for_ttl(ttl_ms: u64) -> AcquireParams {
     AcquireParams { hold_for_ttl: true, ..params("k", ms(ttl_ms)) }
 }
 
@@ -29,9 +29,9 @@ impl Fixture {
 }
 
 #[test]
-fn a_kept_lock_has_no_holder_but_stays_taken_until_its_ttl_has_passed() {
+fn a_lock_held_for_its_ttl_has_no_holder_but_stays_taken_until_its_ttl_has_passed() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(kept(1000));
+    let slot = fixture.hold_lock(with_hold_for_ttl(1000));
     fixture.run_timers_for(100);
 
     fixture.hold_for_ttl(slot);
@@ -51,11 +51,11 @@ fn a_kept_lock_has_no_holder_but_stays_taken_until_its_ttl_has_passed() {
 }
 
 #[test]
-fn the_ttl_of_a_kept_lock_begins_when_its_holder_accepts_the_grant() {
+fn the_ttl_of_a_lock_held_for_its_ttl_begins_when_its_holder_accepts_the_grant() {
     // Either the replies take 200 ms, or the holder's event loop is busy for that long.
     for (reply_delay, accept_delay) in [(200, 0), (0, 200)] {
         let mut fixture = Fixture::new(3);
-        let slot = fixture.acquire(kept(1000));
+        let slot = fixture.acquire(with_hold_for_ttl(1000));
 
         let requests: Vec<_> = (0..3)
             .flat_map(|node| fixture.take_requests(node).into_iter().map(move |request| (node, request)))
@@ -81,7 +81,7 @@ fn the_ttl_of_a_kept_lock_begins_when_its_holder_accepts_the_grant() {
 }
 
 #[test]
-fn a_kept_lock_lasts_its_whole_ttl_however_late_its_holder_accepts_the_grant() {
+fn a_lock_held_for_its_ttl_lasts_its_whole_ttl_however_late_its_holder_accepts_the_grant() {
     const TTL: u64 = 4000;
     for accept_delay in (0..TTL).step_by(10) {
         let mut fixture = Fixture::with_config(Config { node_timeout: ms(2000), ..config(3) });
@@ -100,7 +100,7 @@ fn a_kept_lock_lasts_its_whole_ttl_however_late_its_holder_accepts_the_grant() {
 #[test]
 fn a_lock_that_finishes_after_its_ttl_is_released_at_once() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(1000) });
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..with_hold_for_ttl(1000) });
     fixture.run_timers_for(1500);
 
     fixture.hold_for_ttl(slot);
@@ -111,7 +111,7 @@ fn a_lock_that_finishes_after_its_ttl_is_released_at_once() {
 #[test]
 fn a_renewed_lock_is_kept_only_until_its_original_ttl_ends() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(1000) });
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..with_hold_for_ttl(1000) });
     fixture.run_timers_for(900);
 
     fixture.hold_for_ttl(slot);
@@ -121,9 +121,9 @@ fn a_renewed_lock_is_kept_only_until_its_original_ttl_ends() {
 }
 
 #[test]
-fn a_local_call_can_acquire_a_kept_lock_whose_key_was_deleted() {
+fn a_local_call_can_acquire_a_lock_held_for_its_ttl_whose_key_was_deleted() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(kept(100_000));
+    let slot = fixture.hold_lock(with_hold_for_ttl(100_000));
     fixture.hold_for_ttl(slot);
     fixture.drain_events();
 
@@ -132,9 +132,9 @@ fn a_local_call_can_acquire_a_kept_lock_whose_key_was_deleted() {
 }
 
 #[test]
-fn a_kept_lock_does_not_take_its_key_back_from_a_later_holder() {
+fn a_lock_held_for_its_ttl_does_not_take_its_key_back_from_a_later_holder() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(kept(100_000));
+    let slot = fixture.hold_lock(with_hold_for_ttl(100_000));
     fixture.hold_for_ttl(slot);
 
     let next = LockId::from_bits(9, 9);
@@ -151,9 +151,9 @@ fn a_kept_lock_does_not_take_its_key_back_from_a_later_holder() {
 }
 
 #[test]
-fn the_next_holder_of_a_kept_lock_also_keeps_it_for_a_whole_ttl() {
+fn the_next_holder_of_a_lock_held_for_its_ttl_also_keeps_it_for_a_whole_ttl() {
     let mut fixture = Fixture::new(3);
-    let first = fixture.hold_lock(kept(1000));
+    let first = fixture.hold_lock(with_hold_for_ttl(1000));
     let next = fixture.acquire(AcquireParams { hold_for_ttl: true, ..long_wait("k") });
 
     fixture.hold_for_ttl(first);
@@ -176,10 +176,10 @@ fn the_next_holder_of_a_kept_lock_also_keeps_it_for_a_whole_ttl() {
 }
 
 #[test]
-fn closing_a_client_leaves_its_kept_lock_taken_even_if_the_job_is_still_running() {
+fn closing_a_client_leaves_its_lock_held_for_its_ttl_taken_even_if_the_job_is_still_running() {
     for is_done in [true, false] {
         let mut fixture = Fixture::new(3);
-        let slot = fixture.hold_lock(kept(1000));
+        let slot = fixture.hold_lock(with_hold_for_ttl(1000));
         if is_done {
             fixture.hold_for_ttl(slot);
             fixture.drain_events();
@@ -198,7 +198,7 @@ fn closing_a_client_leaves_its_kept_lock_taken_even_if_the_job_is_still_running(
 #[test]
 fn a_renewed_key_is_shortened_after_the_renewal_in_flight_and_before_the_call_ends() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(5000) });
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..with_hold_for_ttl(5000) });
     let original_end = fixture.now + ms(5000);
     fixture.run_timers_for(1400);
     fixture.advance(ms(300));
@@ -224,9 +224,9 @@ fn a_renewed_key_is_shortened_after_the_renewal_in_flight_and_before_the_call_en
 }
 
 #[test]
-fn an_unresponsive_node_delays_the_call_of_a_kept_lock_by_at_most_two_timeouts() {
+fn an_unresponsive_node_delays_the_call_of_a_lock_held_for_its_ttl_by_at_most_two_timeouts() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(AcquireParams { renew: true, ..kept(5000) });
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..with_hold_for_ttl(5000) });
     fixture.run_timers_for(2000);
 
     fixture.step(EngineInput::HoldForTtl { slot });
