@@ -651,7 +651,7 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
   return base.retries ? { ...base, ...delays, retries: limitTo(base.retries.count) } : { ...base, ...delays }
 }
 
-/** The total of the first `count` delays of the exponential backoff, in milliseconds and without jitter. */
+/** The total of the first `count` delays of the engine's `RetryPolicy::backoff`, in milliseconds and without jitter. */
 function sumOfDelays(count: number, firstDelay: number, maxDelay: number): number {
   let sum = 0
   let delay = firstDelay

@@ -119,7 +119,7 @@ pub(crate) enum NextAction {
 ///
 /// The diagram shows the common transitions. In addition, a handover leads directly to `Granted`, a shared waiter
 /// returns to `QueuedLocally` to follow a delegate, and a round that has lost its connections leads back to
-/// `AwaitingConnection`.
+/// `AwaitingConnection`. A call in [`overtime`] is `BackingOff` between its attempts.
 #[derive(Clone, Debug, Hash)]
 enum Phase {
     /// The call waits behind another call of this process.
