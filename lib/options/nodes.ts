@@ -210,13 +210,13 @@ function parseMemoryNode(label: string, node: string): ParsedNode {
 
 /**
  * Options often come from environment variables, so this converts numeric strings to numbers. It also drops null and,
- * as ioredis does, treats an empty string as not set.
+ * as ioredis does, treats an empty string as not set, or in the case of `tls` as switched off.
  */
 function normalizeNode(node: UnknownObject): NodeInput {
   const normalized: UnknownObject = {}
   for (const name of NODE_OPTIONS) {
     const value = node[name] // which may be inherited, like a getter of a class
-    if (value == null || value === '') continue
+    if (value == null || (value === '' && name !== 'tls')) continue
 
     const isNumeric = NUMERIC_OPTIONS.includes(name) && typeof value === 'string' && /^\d+$/.test(value)
     normalized[name] = isNumeric ? Number(value) : value
@@ -299,7 +299,7 @@ function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {
 
   Object.assign(config, toLogin(username, password))
 
-  if (input.tls === false) {
+  if (input.tls === false || input.tls === '') {
     if (tls) throw invalidArgRedacted(`${label}.tls`, 'not disable TLS for a rediss:// URL')
   } else if (input.tls !== undefined) {
     if (path !== undefined) throw invalidArgRedacted(`${label}.tls`, 'be absent for a socket path')

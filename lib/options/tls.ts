@@ -103,7 +103,8 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
     throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, describeType(value))
   }
 
-  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...others } = value
+  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...rest } = value
+  const others = Object.fromEntries(Object.entries(rest).filter(([, option]) => option != null))
   if (others.pfx) throw invalidArgRedacted(name, 'have no option pfx (give tls.cert and tls.key)')
   if (others.minVersion === 'TLSv1.3') {
     throw invalidArgRedacted(`${name}.minVersion`, 'allow TLSv1.2, which quorlock uses if the server offers no TLSv1.3')
@@ -115,11 +116,11 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
   if (rejectUnauthorized !== undefined) {
     config.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
   }
-  if (servername !== undefined && servername !== '') {
+  if (servername != null && servername !== '') {
     const host = validateNonEmptyString(`${name}.servername`, servername, 'be a host name')
     config.servername = normalizeHostName(`${name}.servername`, host)
   }
-  if (checkServerIdentity !== undefined) {
+  if (checkServerIdentity != null) {
     assertAcceptsAnyName(`${name}.checkServerIdentity`, checkServerIdentity)
     config.anyName = true
   }

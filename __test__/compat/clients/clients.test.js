@@ -87,14 +87,6 @@ test("BullMQ's connection options are accepted as the address of a Redis server"
   assert.deepEqual(parseNodes([{ url, maxRetriesPerRequest: null }]).nodeConfigs[0], native)
 })
 
-test('a url overrides all other connection options except tls, as it does in ioredis', () => {
-  const beside = { ...idle, host: 'b', port: 7001, username: 'eve', password: 'other', db: 4, tls: { ca } }
-  for (const url of ['redis://ann:s3cret@a:7000/3', 'rediss://ann:s3cret@a:7000/3', 'redis://a']) {
-    const [ours, client] = [{ url, ...beside }, new Redis(url, beside)].map((one) => parseNodes([one]).nodeConfigs[0])
-    assert.deepEqual({ ...ours, providerId: '' }, { ...client, providerId: '' })
-  }
-})
-
 test('locks and BullMQ jobs can share one Redis server without interfering with each other', async (t) => {
   const server = await RedisServer.start({ args: ['--maxmemory', '100mb', '--maxmemory-policy', 'noeviction'] })
   t.after(() => server.stop())

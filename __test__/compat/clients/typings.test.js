@@ -59,7 +59,7 @@ function isUnknown(node) {
 }
 
 for (const [place, list, createNode] of [
-  ['the `tls` of ioredis', names.Tls, (tls) => ({ ...address, lazyConnect: true, tls })],
+  ['the `tls` of ioredis', names.Tls, (tls) => ({ connect() {}, defineCommand() {}, options: { ...address, tls } })],
   ['the `socket` of node-redis', names.Socket, (option) => asNodeRedis({ ...address, tls: true, ...option })],
   ["BullMQ's `connection`", names.Ioredis, (option) => ({ ...address, lazyConnect: true, ...option })],
 ]) {
