@@ -140,7 +140,7 @@ describe('packing a release', () => {
 
   test('every link in the release tarballs leads to a packed file or to a file in the repository', () => {
     const elsewhere = release()
-    const repository = /^https:\/\/github\.com\/someone\/quorlock\/(?:blob|raw)\/v\d+\.\d+\.\d+\/(.+)/
+    const repository = /^https:\/\/github\.com\/someone\/quorlock\/(?:blob|raw)\/v\d+\.\d+\.\d+(?:-[\w.]+)?\/(.+)/
     for (const tarball of fs.readdirSync(elsewhere)) {
       const folder = temporaryFolder('unpacked')
       execFileSync('tar', ['-xzf', path.join(elsewhere, tarball), '-C', folder, '--strip-components=1'])
