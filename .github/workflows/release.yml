@@ -1,30 +1,11 @@
 name: Release
 
-# A tag v* builds, tests and publishes; a run by hand builds and tests only. One platform that fails stops the release.
-#
-# The workflow publishes through npm's trusted publishing, so it needs no token. But npm can only trust a workflow, or stage a
-# version, for a package that already exists. A maintainer therefore publishes the first version by hand, with a second factor,
-# and that version has no provenance statement. Do this once:
-#
-# 1. Enable two-factor authentication for your npm account. On GitHub, create the environment `npm` for tags `v*` only.
-# 2. Remove what begins with "Until it is on npm" from README.md and the pages in docs/. Prepare the release
-#    as CONTRIBUTING.md says and push the commit, but not yet the tag.
-# 3. Run this workflow by hand on that commit, with `release` checked. When it has passed, download and unzip its artifact
-#    `package`.
-# 4. In a terminal, run `npm login`, `npm publish ./quorlock-x.y.z.tgz` and `npm publish ./quorlock-redlock-x.y.z.tgz`.
-# 5. With npm 11.15+, run
-#    `npm trust github quorlock --repo <owner>/<name> --file release.yml --env npm --allow-publish`, and the same for
-#    `quorlock-redlock`. In the settings of both packages, forbid tokens.
-# 6. Push the tag, because the links in the published pages lead to it. The workflow skips versions that are already on npm.
+# Pushing a tag v* builds, tests and publishes. A run by hand only builds and tests, even on a tag. One platform that fails
+# stops the release. CONTRIBUTING.md has the checklist, and the steps for the first release.
 on:
   push:
     tags: ["v*"]
   workflow_dispatch:
-    inputs:
-      release:
-        description: The package of this run will be published by hand
-        type: boolean
-        default: false
 
 permissions:
   contents: read
@@ -66,7 +47,7 @@ jobs:
       - if: matrix.how == '--cross-compile'
         uses: taiki-e/install-action@ba47c86ac325773530516bb756137ac718732518 # v2.86.5
         with:
-          tool: cargo-zigbuild
+          tool: cargo-zigbuild@0.24.1
       - run: npm ci --ignore-scripts
       - run: npm run build -- --target ${{ matrix.target }}${{ matrix.glibc }} ${{ matrix.how }}
         env:
@@ -93,7 +74,7 @@ jobs:
           path: addons
           merge-multiple: true
       - name: The pages know of the release
-        if: github.ref_type == 'tag' || inputs.release
+        if: github.ref_type == 'tag'
         run: '! grep --recursive --line-number --include="*.md" "Until it is on npm" README.md docs'
       - uses: dtolnay/rust-toolchain@3c5f7ea28cd621ae0bf5283f0e981fb97b8a7af9 # master
         with:
@@ -150,7 +131,7 @@ jobs:
 
   publish:
     name: Publish
-    if: github.ref_type == 'tag'
+    if: github.event_name == 'push' && github.ref_type == 'tag'
     needs: test
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -160,6 +141,7 @@ jobs:
       # npm trusts this workflow, and its provenance statement
       id-token: write
     steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           # its npm is 11.5.1 or later, which needs no token
@@ -168,16 +150,5 @@ jobs:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: package
-      - name: The tag is the version
-        run: ls "quorlock-${GITHUB_REF_NAME#v}.tgz" "quorlock-redlock-${GITHUB_REF_NAME#v}.tgz"
-      - name: Publish
-        run: |
-          case "$GITHUB_REF_NAME" in *-*) tag=next ;; *) tag=latest ;; esac
-          version="${GITHUB_REF_NAME#v}"
-          for name in quorlock quorlock-redlock; do
-            if [ "$(npm view "$name@$version" version 2>/dev/null)" = "$version" ]; then
-              echo "::notice::$name $version is already on npm, so it is not published again."
-            else
-              npm publish "./$name-$version.tgz" --provenance --access public --tag "$tag"
-            fi
-          done
+      # This fails unless the tag is the version of the tarballs.
+      - run: scripts/release/publish.sh "${GITHUB_REF_NAME#v}" --provenance
