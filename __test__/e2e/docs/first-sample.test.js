@@ -5,21 +5,26 @@
 // and of Nest.
 
 const assert = require('node:assert/strict')
-const { exec } = require('node:child_process')
-const fs = require('node:fs')
 const http = require('node:http')
 const path = require('node:path')
 const { test } = require('node:test')
-const { promisify } = require('node:util')
 const { linkAll, projectOf, runNode } = require('../../nestjs/consumer')
 const { pack, root, temporaryFolder } = require('../package/packed')
-const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
-const { freePort } = require('../../../testbed/ports')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
-const { readSamples, withPatientTimeouts } = require('./samples')
-
-const DEADLINE = 120_000
+const {
+  DEADLINE,
+  NODES,
+  addSample,
+  checkQuickStart,
+  code,
+  read,
+  readSample,
+  replaced,
+  sendOrders,
+  startApplication,
+  readSteps,
+} = require('./quick-start')
 
 const version = process.env.QUORLOCK_TEST_NEST_CLI
 
@@ -60,71 +65,14 @@ async function makeApplication(options) {
   return { shop, build: () => runOrFail(shop, 'npm', 'run', 'build') }
 }
 
-/** Does what the page says: saves the two files, and adds their module. */
-async function addSample({ shop, build }, sample, warehouse = readSample('src/warehouse.ts')) {
-  fs.writeFileSync(path.join(shop, 'src', 'warehouse.ts'), warehouse)
-  fs.writeFileSync(path.join(shop, 'src', 'orders.ts'), withPatientTimeouts(sample))
-  const file = path.join(shop, 'src', 'app.module.ts')
-  const text = fs.readFileSync(file, 'utf8')
-  if (!text.includes('OrdersModule')) {
-    const [, ending] = text.match(/'\.\/app\.controller(.*)'/)
-    const added = replaced(text, 'imports: [', 'imports: [OrdersModule, ')
-    fs.writeFileSync(file, `import { OrdersModule } from './orders${ending}'\n${added}`)
-  }
-  await build()
-}
-
-/** @returns {Promise<string>} the application's host and port */
-async function startApplication(t, { shop }) {
-  const port = await freePort()
-  const child = new Child(path.join(shop, 'dist', 'main.js'), { cwd: shop, env: { PORT: port, NO_COLOR: '1' } })
-  t.after(() => child.stop())
-  let hasEnded = false
-  child.ended.then(() => {
-    hasEnded = true
-  })
-  const address = `127.0.0.1:${port}`
-  const answersNow = () =>
-    fetch(`http://${address}`)
-      .then(({ ok }) => ok)
-      .catch(() => false)
-  await waitFor(async () => hasEnded || (await answersNow()), {
-    deadline: DEADLINE,
-    every: 50,
-    what: 'the application',
-  })
-  assert.equal(hasEnded, false, child.stdout + child.stderr)
-  return address
-}
-
 async function order(address) {
   const response = await fetch(`http://${address}/orders/book`, { method: 'POST' })
   return `${response.status} ${response.ok ? await response.text() : (await response.json()).message}`
 }
 
-/** Runs the page's command that sends five orders at once, and returns what it prints. */
-async function sendOrders(address) {
-  const [, command] = steps.match(/^```sh\n(.*?)^```$/ms)
-  const options = { env: { ...process.env, no_proxy: '*' }, timeout: DEADLINE }
-  const { stdout } = await promisify(exec)(replaced(command, 'localhost:3000', address), options)
-  return stdout
-}
-
-const read = (page) => fs.readFileSync(path.join(root, page), 'utf8').replaceAll(/^<!-- sample: .*\n/gm, '')
-const [steps] = read('README.md').match(/^Add these two files\..*?^Now remove .*?\n\n/ms)
-
-const readSample = (file) => readSamples(['README.md']).find(({ name }) => name === file).code
-const code = readSample('src/orders.ts')
-const NODES = "'redis://localhost:6379'"
-
-function replaced(text, from, to) {
-  assert.ok(text.includes(from), `the sample has no ${from}`)
-  return text.replace(from, to)
-}
-
 test('the NestJS quick start of the documentation has the steps of the README, word for word', () => {
   const [, section] = read('docs/start/nestjs.md').match(/^## Lock a method\n\n(.*?)^## /ms)
-  assert.equal(section, steps)
+  assert.equal(section, readSteps('README.md'))
 })
 
 /** The first application. The last tests use it again. */
@@ -136,9 +84,7 @@ for (const [name, options] of Object.entries(answers)) {
   test(`the README's quick start accepts only three of five orders for three books in a "nest new" project with ${name}`, async (t) => {
     const made = await makeApplication(options)
     first ??= made
-    await addSample(made, replaced(code, NODES, JSON.stringify(cluster.urls[0])))
-    const [, shown] = steps.match(/^```text\n(.*?)^```$/ms)
-    assert.equal(await sendOrders(await startApplication(t, made)), shown)
+    await checkQuickStart(t, made, cluster.urls[0])
   })
 }
 
