@@ -2,11 +2,14 @@
 // (packages/redlock) to the current folder. It fails if an addon is missing or invalid, or if licences.sh has not
 // written its files beside the addons. GITHUB_REPOSITORY must name the repository as owner/name, which it does in every
 // GitHub Actions workflow.
+//
+// One machine cannot build all addons, so with `--rehearsal`, the script packs what the folder has, without validating it.
 
 import { execSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
+import { parseArgs } from 'node:util'
 import { root } from '../support/addon.mjs'
 import { copyFiles } from '../support/copy-package.mjs'
 import { ensureDist } from '../support/ensure-built.mjs'
@@ -18,21 +21,23 @@ const packedLimitBytes = 7 * 2 * 2_200_000
 
 const licenceFiles = ['THIRD_PARTY_LICENSES', 'crates.cdx.json']
 
-const [addons] = process.argv.slice(2)
+const { values, positionals } = parseArgs({ options: { rehearsal: { type: 'boolean' } }, allowPositionals: true })
+const [addons] = positionals
 if (addons === undefined) fail(['Name the folder that holds the addons.'])
 const { GITHUB_REPOSITORY: repository } = process.env
 if (!repository) fail(['Set GITHUB_REPOSITORY to owner/name: on npm, the links of the README lead there.'])
-const missing = licenceFiles.filter((name) => !existsSync(join(addons, name)))
+const isPresent = (name) => existsSync(join(addons, name))
+const missing = licenceFiles.filter((name) => !isPresent(name))
 const problems = [...validateAddons(addons), ...missing.map((name) => `${name} is missing: run licences.sh.`)]
-if (problems.length > 0) fail(problems)
+if (problems.length > 0 && !values.rehearsal) fail(problems)
 
 await ensureDist()
 const { filename, size } = pack('.', (folder) => {
   mkdirSync(join(root, 'native'), { recursive: true })
   copyFiles(folder)
   rmSync(join(folder, 'native'), { recursive: true })
-  for (const name of addonNames) cpSync(join(addons, name), join(folder, 'native', name))
-  for (const name of licenceFiles) cpSync(join(addons, name), join(folder, name))
+  for (const name of addonNames.filter(isPresent)) cpSync(join(addons, name), join(folder, 'native', name))
+  for (const name of licenceFiles.filter(isPresent)) cpSync(join(addons, name), join(folder, name))
 })
 if (size > packedLimitBytes) fail([`${filename} has ${size} bytes, the limit is ${packedLimitBytes}.`])
 console.log(`${filename}: ${(size / 1e6).toFixed(1)} MB`)
