@@ -1,5 +1,6 @@
 // Writes RESULTS.md and the comparison in the README, and describes the machine on which the figures were measured.
 
+import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
 import { getPeerVersion } from '../testbed/peers.js'
@@ -27,11 +28,20 @@ export function writeReadme(table) {
   writeFileSync(README, readme.replace(/(?<=^## Performance\n\n)(\|.*\n)+/m, `${tableOf(table)}\n`))
 }
 
+/** Pages and charts do not count as changes, because an earlier section of the same run has rewritten them. */
+function describeCommit() {
+  const git = (...args) => execFileSync('git', args, { cwd: new URL('..', import.meta.url), encoding: 'utf8' }).trim()
+  const commit = git('rev-parse', '--short=8', 'HEAD')
+  const changes = git('status', '--porcelain', '--untracked-files=no', '--', ':!*.md', ':!*.svg')
+  return changes ? `${commit} plus uncommitted changes` : commit
+}
+
 /** `others` are the libraries that quorlock is compared with. */
 export function describeMachine(others) {
   const { version: ours } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'))
   return {
     date: new Date().toISOString().slice(0, 10),
+    commit: describeCommit(),
     cpu: cpus()[0].model.trim(),
     cores: cpus().length,
     load: loadavg()[0],
@@ -40,6 +50,6 @@ export function describeMachine(others) {
   }
 }
 
-export const describeRun = ({ date, cpu, cores, load, redis, versions }) =>
-  `Measured on ${date}, with ${versions.join(', ')}, Node ${process.version} and Redis ${redis} without persistence, on ${cores} cores ` +
+export const describeRun = ({ date, commit, cpu, cores, load, redis, versions }) =>
+  `Measured on ${date} at commit ${commit}, with ${versions.join(', ')}, Node ${process.version} and Redis ${redis} without persistence, on ${cores} cores ` +
   `(${cpu}, load ${load.toFixed(1)} before the run).`
