@@ -3,10 +3,11 @@
 //   npm run bench -- --quick   checks that the benchmarks work, and writes nothing
 
 import { parseArgs } from 'node:util'
+import { benchOrders } from './orders.mjs'
 import { benchQuorum } from './quorum.mjs'
 import { benchShards } from './shards.mjs'
 
-const sections = { quorum: benchQuorum, shards: benchShards }
+const sections = { quorum: benchQuorum, orders: benchOrders, shards: benchShards }
 
 const { values, positionals } = parseArgs({
   options: { quick: { type: 'boolean', default: false } },

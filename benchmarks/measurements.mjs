@@ -6,6 +6,10 @@ export function median(values) {
   return sorted.length % 2 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
 }
 
+/** The smallest value that at least `percent` of the values do not exceed (the nearest-rank method). */
+export const percentile = (values, percent) =>
+  values.toSorted((a, b) => a - b)[Math.ceil((values.length * percent) / 100) - 1]
+
 export const sum = (values) => values.reduce((total, value) => total + value, 0)
 
 /** A figure in the reply to `INFO`. */

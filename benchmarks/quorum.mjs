@@ -75,7 +75,7 @@ export async function benchQuorum({ isQuick }) {
       fenced: many.get(FENCED),
       roundTripMs: network.roundTripMs,
     })
-    writeReadme(throughput)
+    writeReadme('Performance', throughput)
     writeRateChart({ many, machine, callers: MANY })
     console.log('written: benchmarks/RESULTS.md, the comparison in README.md, docs/bench.svg')
   }

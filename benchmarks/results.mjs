@@ -22,10 +22,12 @@ export function writeSection(heading, paragraphs) {
   writeFileSync(RESULTS, sections.map(replace).join('\n'))
 }
 
-/** Replaces the table that follows the heading "Performance". */
-export function writeReadme(table) {
+/** Replaces the table that follows this heading of the README. */
+export function writeReadme(heading, table) {
+  const oldTable = new RegExp(`(?<=^#+ ${heading}\\n\\n)(\\|.*\\n)+`, 'm')
   const readme = readFileSync(README, 'utf8')
-  writeFileSync(README, readme.replace(/(?<=^## Performance\n\n)(\|.*\n)+/m, `${tableOf(table)}\n`))
+  if (!oldTable.test(readme)) throw new Error(`README.md has no table right below the heading "${heading}"`)
+  writeFileSync(README, readme.replace(oldTable, `${tableOf(table)}\n`))
 }
 
 /** Pages and charts do not count as changes, because an earlier section of the same run has rewritten them. */

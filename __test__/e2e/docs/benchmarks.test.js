@@ -18,6 +18,16 @@ test("the README's performance table has exactly the throughput rows of benchmar
   assert.deepEqual(table.split('\n'), [header, alignment, ...throughput])
 })
 
+test("the README's table of orders has exactly the rates and percentiles of benchmarks/RESULTS.md", () => {
+  const readTable = (page) =>
+    read(page)
+      .match(/# Orders through NestJS\n.*?^(\|.*?)\n\n/ms)[1]
+      .split('\n')
+  const [header, alignment, ...rows] = readTable('benchmarks/RESULTS.md')
+  const summary = rows.filter((row) => /^\| (orders per second|99th percentile)/.test(row))
+  assert.deepEqual(readTable('README.md'), [header, alignment, ...summary])
+})
+
 test('the benchmark chart shows the same figures as benchmarks/RESULTS.md', () => {
   const [, title, bars] = read('docs/bench.svg').match(/<title id="t">(.+?): (.+)<\/title>/)
   const row = results.find((line) => line.startsWith(`| ${title.toLowerCase()} |`))
