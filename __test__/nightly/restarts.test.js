@@ -92,6 +92,12 @@ describe('three processes take one lock in turn', { concurrency: 2 }, () => {
   }
 })
 
+/**
+ * A quarantine as short as ours ends before the records can show that the server has replaced its earlier run, and is not
+ * running beside it. Until then, for up to 50 s, a lock needs all nodes. A false conflict would last for eleven minutes.
+ */
+const UNTIL_RECORDS_SETTLE = { deadline: 90_000, every: 100 }
+
 test('after each step of a rolling restart, every process can acquire a key that is free on only two of three servers', async (t) => {
   const { servers, urls } = await startCluster(t)
   const options = { ...PATIENT, nodes: urls, maxTtl: MAX_TTL, defaultTtl: MAX_TTL }
@@ -109,8 +115,8 @@ test('after each step of a rolling restart, every process can acquire a key that
     processes.push(late)
     for (const one of processes) {
       const key = uniqueKey()
-      await lockByHand([server], key)
-      await waitFor(async () => (await one.do('tryAcquire', key, MAX_TTL)) === 'granted', { every: 100 })
+      await lockByHand([server], key, 600_000)
+      await waitFor(async () => (await one.do('tryAcquire', key, MAX_TTL)) === 'granted', UNTIL_RECORDS_SETTLE)
     }
     assert.equal(watching.stats().otherNodes, false)
   }
