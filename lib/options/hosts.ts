@@ -46,7 +46,10 @@ export function normalizeHostName(name: string, host: string): string {
   }
 
   if (/^[\w.-]+$/.test(host)) return host
-  if (/^[\p{L}\p{M}\p{N}._-]+$/u.test(host)) return domainToASCII(host)
+
+  // Node.js returns an empty string for a name that it cannot convert.
+  const ascii = /^[\p{L}\p{M}\p{N}._-]+$/u.test(host) ? domainToASCII(host) : ''
+  if (ascii !== '') return ascii
   throw invalidArgRedacted(name, 'have one host name or address, without scheme, port or password')
 }
 
