@@ -7,8 +7,8 @@ const { execFileSync, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
-const { version: current } = require('../../../package.json')
-const { node, root, temporaryFolder } = require('./packed')
+const { version: current } = require('../../package.json')
+const { node, root, temporaryFolder } = require('../e2e/package/packed')
 
 const git = (cwd, ...args) => spawnSync('git', ['-c', 'safe.directory=*', ...args], { cwd, encoding: 'utf8' }).stdout
 const setVersion = (folder, version) => node(folder, 'scripts/release/version.mjs', version)
