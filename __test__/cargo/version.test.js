@@ -31,7 +31,9 @@ test('one command sets the version in all manifests and instructions, for a prer
     setVersion(folder, version)
 
     node(folder, 'scripts/lock-files.mjs')
-    execFileSync('cargo', ['pkgid', '--frozen', `quorlock@${version}`], { cwd: folder })
+    for (const crate of ['quorlock', 'quorlock-redis']) {
+      execFileSync('cargo', ['pkgid', '--frozen', `${crate}@${version}`], { cwd: folder })
+    }
     const stale = [`quorlock[^ ]*[-^@]${previous}`, '^Until .* is on npm'].flatMap((pattern) => ['-e', pattern])
     assert.equal(git(folder, 'grep', ...stale, '--', ':!__test__'), '')
   }

@@ -17,7 +17,7 @@ if (code !== 0) fail(output)
 const version = readVersion()
 
 for (const file of listFiles(
-  'Cargo.toml',
+  '*Cargo.toml',
   'Cargo.lock',
   'packages/redlock/package.json',
   'scripts/Dockerfile',
@@ -34,6 +34,7 @@ console.log(`The version is now ${version}.`)
 function listMentions(number) {
   return [
     `name = "quorlock"\nversion = "${number}"`,
+    `name = "quorlock-redis"\nversion = "${number}"`,
     `"version": "${number}"`,
     `"quorlock": "^${number}"`,
     `quorlock-redlock@^${number}"`,
