@@ -37,7 +37,7 @@ async function startRegistry(t, verdaccio, upstream) {
 
   // npm does not publish without a token, even if the registry needs none.
   const npmrc = path.join(folder, 'npmrc')
-  fs.writeFileSync(npmrc, `//${address}/:_authToken=rehearsal\naudit=false\n`)
+  fs.writeFileSync(npmrc, `//${address}/:_authToken=rehearsal\naudit=false\nloglevel=error\n`)
 
   const env = {
     npm_config_userconfig: npmrc,

@@ -36,6 +36,7 @@ test(`the release ${version}`, async (t) => {
     const publish = () => run('scripts/release/publish.sh', version, '--registry', registry.url)
     await publish()
     assert.equal((await publish()).match(/is already published/g)?.length, 2)
+    assert.equal(await run('npm', 'view', `quorlock@${version.includes('-') ? 'next' : 'latest'}`, 'version'), version)
   })
 
   const env = {
@@ -101,7 +102,7 @@ function runIn(cwd, env = {}) {
     const { runCommand } = await import('../../scripts/support/command.mjs')
     console.log('$', program, ...args)
 
-    const { code, output } = await runCommand(program, args, { cwd, env, timeoutMs: COMMAND_TIMEOUT_MS })
+    const { code, output } = await runCommand(program, args, { cwd, env, errors: true, timeoutMs: COMMAND_TIMEOUT_MS })
     assert.equal(code, 0, output)
     return output.trim()
   }
