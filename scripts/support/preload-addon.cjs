@@ -1,14 +1,13 @@
 // Preloaded into each process and thread of `scripts/sanitizer.mjs` and `scripts/coverage.mjs`, to load the instrumented
-// addon instead of the one in native/. It also removes LD_PRELOAD for child processes other than Node.js, so that they
-// run without the sanitizer.
+// addon instead of the one in native/, in every copy of the package. It also removes LD_PRELOAD for child processes other
+// than Node.js, so that they run without the sanitizer.
 
 const childProcess = require('node:child_process')
 const path = require('node:path')
 
-const native = path.join(__dirname, '..', '..', 'native') + path.sep
 const { dlopen } = process
 process.dlopen = (module, file, ...rest) => {
-  const isOurs = path.resolve(file).startsWith(native)
+  const isOurs = path.basename(file).startsWith('quorlock.')
   return dlopen.call(process, module, isOurs ? process.env.QUORLOCK_CHECKED_ADDON : file, ...rest)
 }
 

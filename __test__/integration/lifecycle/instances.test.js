@@ -120,6 +120,9 @@ describe('locks that a program never releases', () => {
     assert.equal(lost, 20_000)
     const [first, last] = [rounds[0], rounds.at(-1)]
     assert.ok(last.heap - first.heap < 1.5, `heap: ${last.heap} MB after ${first.heap}`)
+
+    // ASan keeps freed memory from being reused, in order to detect its use.
+    if (process.env.ASAN_OPTIONS !== undefined) return
     assert.ok(last.rss - first.rss < 16, `resident: ${last.rss} MB after ${first.rss}`)
   })
 })
