@@ -18,9 +18,9 @@ const BUFFER_CAPACITY = 1024
 const IDLE_MICROTASKS = 4
 
 /**
- * In-memory nodes reply during the flush, and so do hand-overs within the process, so the microtask that flushes also
- * collects their completions. After doing that this many times in a row, we let the event loop turn. Otherwise a loop
- * of `await acquire()` and `await release()` would starve timers and sockets.
+ * After this many batches, we let the event loop turn. Otherwise a loop of `await acquire()` and `await release()` could
+ * starve timers and sockets: in-memory nodes and hand-overs reply during the flush, and if Redis replies while a batch is
+ * being handled, Node.js wakes us again at once, up to a thousand times.
  */
 const MAX_INLINE_COLLECTS = 16
 
@@ -97,7 +97,7 @@ export class CompletionQueue {
   #isCollectScheduled = false
   readonly #runScheduledCollect = () => {
     this.#isCollectScheduled = false
-    this.#wake()
+    this.collectNow()
   }
 
   #microtasksUntilIdle = 0
@@ -105,7 +105,7 @@ export class CompletionQueue {
 
   constructor(native: typeof binding) {
     this.#native = native
-    this.number = native.openMailbox(() => this.#wake(), this)
+    this.number = native.openMailbox(() => this.collect(), this)
   }
 
   /** When Jest looks for open handles, it calls this to find out whether the queue keeps the event loop alive. */
@@ -141,7 +141,7 @@ export class CompletionQueue {
 
   // -- Dispatching
 
-  /** Collects the completions that a flush has produced, for which the addon does not wake the queue. */
+  /** Collects the completions for which the addon has woken the queue, or which a flush has produced. */
   collect(): void {
     if (this.#inlineCollects === MAX_INLINE_COLLECTS) {
       if (!this.#isCollectScheduled) setImmediate(this.#runScheduledCollect)
@@ -156,18 +156,14 @@ export class CompletionQueue {
   /** Collects all completions synchronously, and returns whether there were any. */
   collectNow(): boolean {
     const batchesBefore = this.batches
-    this.#wake()
+    this.#inlineCollects = 0
+    this.#processBatch()
     return this.batches > batchesBefore
   }
 
   /** Runs `task`, which may call user code, after the current batch has been dispatched. */
   afterBatch(task: () => void): void {
     this.#afterBatchTasks.push(task)
-  }
-
-  #wake(): void {
-    this.#inlineCollects = 0
-    this.#processBatch()
   }
 
   #processBatch(): void {

@@ -75,7 +75,10 @@ module.exports = (backend) => {
       assert.deepEqual(results.map(({ reason }) => reason?.reason ?? reason ?? 'won').sort(), ['ticket', 'won'])
       assert.equal(await results.find(({ value }) => value).value.release(), 'released')
     }
-    for (let batch = 0; batch < 20; batch++) await Promise.all(Array.from({ length: 50 }, race))
+    for (let batch = 0; batch < 20; batch++) {
+      await Promise.all(Array.from({ length: 50 }, race))
+      await sleep(0) // On a slow processor, a batch takes a second, and the tests beside this one need their timers.
+    }
   })
 
   test('a waiter gets its turn while another instance keeps redeeming its own tickets', async (t) => {

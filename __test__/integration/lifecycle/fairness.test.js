@@ -1,0 +1,37 @@
+'use strict'
+
+// A loop of lock calls leaves room for the rest of the process.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+const { useCluster } = require('../../../testbed/cluster')
+const { blockEventLoop } = require('../../../testbed/wait')
+const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
+
+const CYCLES = 50
+const WORK_MS = 20
+
+const cluster = useCluster(1)
+
+/** Lets the call's request go out, and then keeps the thread busy, so that the reply arrives before the work ends. */
+async function workDuring(call) {
+  await null
+  blockEventLoop(WORK_MS)
+  return call
+}
+
+test('the event loop keeps turning, even if each reply arrives while the previous one is being handled', async (t) => {
+  const redlock = await connectAllNodes(t, cluster.urls)
+  let cyclesInThisTurn = 0
+  let most = 0
+  const timer = setInterval(() => (cyclesInThisTurn = 0), 1)
+  t.after(() => clearInterval(timer))
+
+  for (let cycle = 0; cycle < CYCLES; cycle++) {
+    const lock = await workDuring(redlock.acquire(uniqueKey(), 30_000))
+    await workDuring(lock.release())
+    most = Math.max(most, ++cyclesInThisTurn)
+  }
+
+  assert.ok(most <= 20, `${most} cycles ran without a timer in between`)
+})
