@@ -33,11 +33,16 @@ describe('the signal of a lost lock', SIDE_BY_SIDE, () => {
     waitFor(() => isOver() || performance.now() > end + 2000, { deadline: 20_000 })
 
   /** How many ms after the end of the lock the signal of a peer aborts. Infinity after more than 2 s. */
-  async function measureAbortDelay(t, using, fault) {
+  async function measureAbortDelay(t, using, fault, triesLeft = 10) {
     const nodes = await startProxies(t, cluster)
     const clients = await connectIoredis(t, getUrls(nodes), { enableOfflineQueue: false })
     return new Promise((resolve, reject) => {
+      const calledAt = performance.now()
       using(clients, async (signal) => {
+        // The peers run the callback even if a stall has used up the lock, which leaves no renewal for the fault to hit.
+        const hasStalled = performance.now() - calledAt > TTL / 2
+        if (hasStalled && triesLeft > 0) return resolve(measureAbortDelay(t, using, fault, triesLeft - 1))
+
         const end = performance.now() + TTL
         signal.addEventListener('abort', () => resolve(performance.now() - end), { once: true })
         await fault(nodes)
