@@ -25,6 +25,7 @@ test("the README's table of orders has exactly the rates and percentiles of benc
       .split('\n')
   const [header, alignment, ...rows] = readTable('benchmarks/RESULTS.md')
   const summary = rows.filter((row) => /^\| (orders per second|99th percentile)/.test(row))
+  assert.equal(summary.length, 4)
   assert.deepEqual(readTable('README.md'), [header, alignment, ...summary])
 })
 
