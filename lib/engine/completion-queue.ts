@@ -94,11 +94,7 @@ export class CompletionQueue {
   #holdsEventLoop = false
 
   #inlineCollects = 0
-  #isCollectScheduled = false
-  readonly #runScheduledCollect = () => {
-    this.#isCollectScheduled = false
-    this.collectNow()
-  }
+  readonly #runScheduledCollect = () => this.collectNow()
 
   #microtasksUntilIdle = 0
   readonly #runIdleCheck = () => this.#checkIdle()
@@ -143,13 +139,11 @@ export class CompletionQueue {
 
   /** Collects the completions for which the addon has woken the queue, or which a flush has produced. */
   collect(): void {
-    if (this.#inlineCollects === MAX_INLINE_COLLECTS) {
-      if (!this.#isCollectScheduled) setImmediate(this.#runScheduledCollect)
-      this.#isCollectScheduled = true
-      return
-    }
+    if (this.#inlineCollects === MAX_INLINE_COLLECTS) return
 
+    // The pause begins with the last batch, and not with the next one, which may come much later and report a loss.
     this.#inlineCollects += 1
+    if (this.#inlineCollects === MAX_INLINE_COLLECTS) setImmediate(this.#runScheduledCollect)
     this.#processBatch()
   }
 

@@ -4,6 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
+const { setImmediate: nextTurn } = require('node:timers/promises')
 const { useCluster } = require('../../../testbed/cluster')
 const { blockEventLoop } = require('../../../testbed/wait')
 const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
@@ -34,4 +35,14 @@ test('the event loop keeps turning, even if each reply arrives while the previou
   }
 
   assert.ok(most <= 20, `${most} cycles ran without a timer in between`)
+})
+
+test('in a process with few calls, no completion has to wait for the next turn of the event loop', async (t) => {
+  const redlock = await connectAllNodes(t, 'memory')
+
+  for (let call = 0; call < CYCLES; call++) {
+    await nextTurn()
+    const first = await Promise.race([nextTurn('turn'), redlock.acquire(uniqueKey(), 30_000)])
+    assert.notEqual(first, 'turn', `call ${call}`)
+  }
 })
