@@ -63,7 +63,9 @@ describe('the packed package', () => {
 
   test('the packaged addon exports exactly what src/binding/binding.d.ts declares', () => {
     const types = fs.readFileSync(path.join(root, 'src/binding/binding.d.ts'), 'utf8')
-    const names = [...types.matchAll(/^export declare (?:class|function|const enum|const) (\w+)/gm)].map(([, name]) => name)
+    const names = [...types.matchAll(/^export declare (?:class|function|const enum|const) (\w+)/gm)].map(
+      ([, name]) => name,
+    )
     assert.deepEqual(Object.keys(loadNative()).sort(), names.sort())
   })
 
