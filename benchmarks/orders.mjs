@@ -25,14 +25,14 @@ const STOCK = 1_000_000
 /** How long the orders that are open at the end of a window may take, before the measurement fails. */
 const MAX_DRAIN_MS = 30_000
 
-/** Many products come first, because their higher rate warms up the processes sooner. */
+/** Many products come first, because their higher rate warms up the processes sooner. That takes thousands of orders each. */
 const SALES = [
-  { name: `${BUYERS} products`, products: BUYERS, isPipelined: true, warmUpWindows: 2 },
+  { name: `${BUYERS} products`, products: BUYERS, isPipelined: true, warmUpWindows: 10 },
   { name: 'one product', products: 1, isPipelined: false, warmUpWindows: 1 },
 ]
 
 export async function benchOrders({ isQuick }) {
-  const settings = isQuick ? { rounds: 1, windowMs: 300 } : { rounds: 5, windowMs: 2500 }
+  const settings = isQuick ? { rounds: 1, windowMs: 300 } : { rounds: 7, windowMs: 2500 }
   const machine = describeMachine(LIBRARIES.slice(1))
   const results = await measureAll(settings)
 
