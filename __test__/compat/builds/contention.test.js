@@ -15,12 +15,15 @@ const { waitFor } = require('../../../testbed/wait')
 const { install, pack, root, temporaryFolder } = require('../../e2e/package/packed')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { PATIENT } = require('../../helpers/timeouts')
+const { startOneShard } = require('../../helpers/topologies')
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'contender.js')
 const WAIT_MS = 60_000
 const INCREMENTS = 25
 const MAX_LOGGED_COMMANDS = 10_000
 const SHARED = { shared: true }
+/** Enough to reach all 16 partitions. */
+const SHARDED_KEYS = Array.from({ length: 64 }, (_, i) => [`order:${i}`, `{customer:${i}}:cart`]).flat()
 
 const tarball = path.resolve(process.env.QUORLOCK_TEST_OTHER_TARBALL || pack().tarball)
 const THIS = { name: 'this build', folder: root }
@@ -38,6 +41,45 @@ describe('this build beside another build of quorlock', () => {
     await Promise.all(contenders.map((contender) => contender('increment', key, file, INCREMENTS)))
 
     assert.equal(Number(fs.readFileSync(file, 'utf8')), contenders.length * INCREMENTS)
+  })
+
+  test('both builds draw from the same permits of a semaphore', async (t) => {
+    const key = uniqueKey()
+    const semaphore = { limit: 4 }
+    const contenders = await startContenders(t, cluster.urls, [THIS, OTHER, THIS, OTHER])
+
+    const locks = await Promise.all(contenders.map((contender) => contender('acquire', key, semaphore)))
+
+    assert.deepEqual(locks.map(({ permit }) => permit).sort(), [0, 1, 2, 3])
+    for (const contender of contenders) assert.equal(await contender('isFree', key, semaphore), false)
+  })
+
+  // Tokens follow the clock, so they would also grow if each build had a fence of its own.
+  test('both builds record their growing fencing tokens in the same fence', async (t) => {
+    const key = uniqueKey()
+    const server = await RedisServer.start()
+    t.after(() => server.stop())
+    const [ours, theirs] = await startContenders(t, [server.url], [THIS, OTHER], { fencing: true })
+    const readFence = async () => Number(await server.command('GET', `${key}:quorlock:token`))
+
+    for (const contender of [ours, theirs, ours]) {
+      const before = await readFence()
+      const { fencingToken } = await contender('acquire', key)
+      const after = await readFence()
+      assert.ok(before < fencingToken && fencingToken <= after, `${before} < ${fencingToken} <= ${after}`)
+      await contender('release')
+    }
+  })
+
+  test('with sharded: true, both builds put each key into the same partition', async (t) => {
+    const server = await startOneShard(t)
+    const [holder, rival] = await startContenders(t, [server.url], [THIS, OTHER], { sharded: true })
+
+    for (const key of SHARDED_KEYS) {
+      await holder('acquire', key)
+      assert.equal(await rival('isFree', key), false, key)
+      await holder('release')
+    }
   })
 
   for (const [first, second] of [
@@ -129,11 +171,13 @@ describe('this build beside another build of quorlock', () => {
   }
 })
 
-const startContenders = (t, nodes, builds) => Promise.all(builds.map((build) => startContender(t, nodes, build)))
+function startContenders(t, nodes, builds, settings = {}) {
+  const options = { nodes, ...PATIENT, restartGuard: false, wait: WAIT_MS, ...settings }
+  return Promise.all(builds.map((build) => startContender(t, build, options)))
+}
 
 /** Starts a process of a build. Resolves with a function that runs the actions of contender.js in it, one at a time. */
-async function startContender(t, nodes, { name, folder }) {
-  const options = { nodes, ...PATIENT, restartGuard: false, wait: WAIT_MS }
+async function startContender(t, { name, folder }, options) {
   const child = new Child(SCRIPT, { args: [JSON.stringify({ folder, options })] })
   t.after(() => child.stop())
 
