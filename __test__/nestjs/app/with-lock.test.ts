@@ -7,7 +7,8 @@ import { applyDecorators, Injectable, SetMetadata, StreamableFile } from '@nestj
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter'
 import { Test } from '@nestjs/testing'
 import { LockContendedError } from 'quorlock'
-import { currentLock, OncePerTick, RedlockModule, TryWithLock, WithLock } from 'quorlock/nestjs'
+import { currentLock, OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
+import { TestRedlock } from 'quorlock/testing'
 import { of } from 'rxjs'
 import { createDeferred, failureOf, memory, moduleOf, Recorder, start, waitFor } from './support.js'
 
@@ -151,6 +152,52 @@ test('methods with shared: true run concurrently, and an exclusive method on the
   })
   await assert.rejects(fenced.get(Stock).sell(finished), /^TypeError: shared must be false with fencing/)
 })
+
+async function createWithTestRedlock<T>(Service: new () => T) {
+  const redlock = new TestRedlock()
+  const providers = [Service, { provide: RedlockService, useValue: redlock }]
+  const module = await Test.createTestingModule({ providers }).compile()
+  return { redlock, service: module.get(Service) }
+}
+
+test('@WithLock with a limit lets that many calls run at once', async () => {
+  const { promise: finished, resolve: finish } = createDeferred()
+  class Renderer {
+    @WithLock('lock:pdf', { limit: 3 })
+    async render() {
+      await finished
+    }
+  }
+  const { redlock, service } = await createWithTestRedlock(Renderer)
+
+  const calls = Array.from({ length: 4 }, () => service.render())
+  await redlock.settled()
+  const { held, waiting } = redlock.stats()
+  assert.deepEqual({ held, waiting }, { held: 3, waiting: 1 })
+
+  finish()
+  await redlock.advance(1000)
+  await Promise.all(calls)
+})
+
+for (const [name, Locked] of Object.entries({
+  WithLock: WithLock('lock:mail'),
+  OncePerTick: OncePerTick('lock:mail'),
+})) {
+  test(`the signal of currentLock() aborts when a method with @${name} loses its lock`, async () => {
+    class Mail {
+      @Locked
+      async send(step: () => Promise<unknown>) {
+        await step()
+        currentLock()?.signal.throwIfAborted()
+      }
+    }
+    const { redlock, service } = await createWithTestRedlock(Mail)
+
+    const sending = service.send(() => redlock.loseLock('lock:mail'))
+    await assert.rejects(sending, { code: 'ERR_LOCK_LOST' })
+  })
+}
 
 @Injectable()
 class Reports {

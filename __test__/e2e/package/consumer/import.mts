@@ -105,6 +105,10 @@ assert.equal(answer, 'yes')
   assert.ok(!(refusal instanceof QuorumUnavailableError || refusal instanceof LockLostError))
   const code: 'ERR_LOCK_CONTENDED' = refusal.code
   assert.equal(code, 'ERR_LOCK_CONTENDED')
+
+  // The code alone tells the compiler which class an error has.
+  const reasonOf = (error: unknown) => (isLockError(error) && error.code === 'ERR_LOCK_LOST' ? error.reason : undefined)
+  assert.equal(reasonOf(refusal), undefined)
 }
 // several calls share a key
 {
