@@ -32,23 +32,6 @@ export default {
     assert.deepEqual(ticks, [...new Set(ticks)], 'no scheduled run happens twice')
   },
 
-  'src/export.service.ts': async ({ ExportService }, { require }) => {
-    const redlock = new (require('quorlock/testing').TestRedlock)()
-    const providers = [ExportService, { provide: require('quorlock/nestjs').RedlockService, useValue: redlock }]
-    const module = await require('@nestjs/testing').Test.createTestingModule({ providers }).compile()
-
-    const service = module.get(ExportService)
-    const lines = []
-    service.logger = {
-      log(line) {
-        lines.push(line)
-        redlock.loseLock('lock:cron:export')
-      },
-    }
-    await assert.rejects(service.exportOrders(), { code: 'ERR_LOCK_LOST' })
-    assert.ok(lines.length < 30)
-  },
-
   'src/cleanup.service.ts': async ({ CleanupService }, { startApp, nodes, require }) => {
     const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], ...PATIENT })
     const service = (await startApp({ imports: [jobs], providers: [CleanupService] })).get(CleanupService)

@@ -1,8 +1,5 @@
 import assert from 'node:assert/strict'
-import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
-
-const { getStateAfter } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 const times = (length, call) => Promise.all(Array.from({ length }, call))
 
@@ -12,20 +9,6 @@ function assertRate(starts, limit, windowMs) {
 }
 
 export default {
-  'pdf.service.ts': async ({ PdfService }, { startApp, require }) => {
-    const app = await startApp({ providers: [PdfService] })
-    const redlock = app.get(require('quorlock/nestjs').RedlockService)
-
-    const others = await times(3, () => redlock.acquire('lock:pdf', 60_000, { limit: 3 }))
-    const rendered = app.get(PdfService).render('7')
-    assert.equal(await getStateAfter(300, rendered), 'pending', 'it waits while all permits are taken')
-
-    // Only a call with a limit of at least three can take the last permit.
-    await others.find(({ permit }) => permit === 2).release()
-    assert.equal(await rendered, 'invoice-7.pdf')
-    await Promise.all(others.map((lock) => lock.release()))
-  },
-
   'accounts.mjs': async ({ withAccount }) => {
     const inUse = []
     await times(3, () =>

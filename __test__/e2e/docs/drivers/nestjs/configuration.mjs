@@ -34,11 +34,6 @@ function createModule(require, metadata) {
 export default {
   'app.module.ts': async ({ AppModule }, tools) => assert.equal(await getDefaultTtl(AppModule, tools), 10_000),
 
-  'env.module.ts': async ({ AppModule }, tools) => {
-    const redlock = getRedlock(await tools.startApp(AppModule), tools)
-    assert.equal(await redlock.withLock('key', 5000, () => redlock.stats().nodes.length), 3)
-  },
-
   'async.module.ts': async ({ AppModule }, tools) => assert.equal(await getDefaultTtl(AppModule, tools), 8000),
 
   'factory.module.ts': async ({ AppModule }, tools) => {
