@@ -1,6 +1,6 @@
 // @LeaderElection makes a provider campaign for a leadership, from the bootstrap of its application to its shutdown.
 // The decorator only marks the class. RedlockModule then creates a `Candidate` (candidate.ts) for each such provider,
-// and elections.module.ts starts and stops them.
+// and starts and stops them in the hooks of outer-hooks.module.ts.
 
 import type { ModulesContainer } from '@nestjs/core'
 import { invalidArgType } from '../errors/arguments'

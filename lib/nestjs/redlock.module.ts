@@ -31,6 +31,7 @@ import { Redlock } from '../redlock'
 import { now, systemClock } from '../runtime/clock'
 import { DRAIN, END_ELECTIONS, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
+import type { Candidate } from './candidate'
 import {
   asRealRedlock,
   closing,
@@ -40,7 +41,6 @@ import {
   validateDeclarations,
   validateTtls,
 } from './discovery'
-import { Elections, RedlockElectionsModule, RedlockElectionsShutdownModule } from './elections.module'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
 import type {
@@ -51,6 +51,7 @@ import type {
   RedlockOptionsFactory,
   RegistrationOptions,
 } from './module-options'
+import { type OuterHookListener, OuterHooks, RedlockHooksModule, RedlockShutdownHookModule } from './outer-hooks.module'
 import { FallbackService, RedlockService } from './redlock.service'
 import { RedlockExceptionFilter } from './redlock-exception.filter'
 import {
@@ -197,18 +198,21 @@ function createDynamicModule(
       settings: ModuleSettings,
       container: ModulesContainer,
       config: ApplicationConfig,
-      elections: Elections,
+      outerHooks: OuterHooks,
     ) => {
       if (settings.exceptionFilter) addExceptionFilter(config)
-      return new Lifecycle(name, redlock, settings, container, elections)
+
+      const listener = new Lifecycle(name, redlock, settings, container)
+      outerHooks.add(listener)
+      return listener
     },
-    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig, Elections],
+    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig, OuterHooks],
   }
 
   return {
     module: RedlockModule,
     global: isGlobal,
-    imports: [...imports, RedlockElectionsModule, RedlockElectionsShutdownModule],
+    imports: [...imports, RedlockHooksModule, RedlockShutdownHookModule],
     providers: [...optionsProviders, instance, ...aliases, lifecycle],
     exports: [...new Set([instanceToken, namedToken])],
   }
@@ -264,7 +268,13 @@ function addExceptionFilter(config: ApplicationConfig): void {
  * after them, and its remaining holders get the rest of that time.
  */
 class Lifecycle
-  implements OnModuleInit, OnApplicationBootstrap, OnModuleDestroy, BeforeApplicationShutdown, OnApplicationShutdown
+  implements
+    OnModuleInit,
+    OnApplicationBootstrap,
+    OuterHookListener,
+    OnModuleDestroy,
+    BeforeApplicationShutdown,
+    OnApplicationShutdown
 {
   readonly #name: string
   readonly #redlock: ProvidedRedlock
@@ -273,17 +283,11 @@ class Lifecycle
   readonly #containerRef: WeakRef<ModulesContainer>
   readonly #shutdownTimeoutMs: number
   readonly #log: InstanceLog
-  readonly #elections: Elections
+  #candidates: Candidate[] = []
   #shutdownDeadline = 0
   #cancelDrain: (() => void) | undefined
 
-  constructor(
-    name: string,
-    redlock: ProvidedRedlock,
-    settings: ModuleSettings,
-    container: ModulesContainer,
-    elections: Elections,
-  ) {
+  constructor(name: string, redlock: ProvidedRedlock, settings: ModuleSettings, container: ModulesContainer) {
     assertSingleRegistration(name, container)
 
     this.#name = name
@@ -292,7 +296,6 @@ class Lifecycle
     this.#containerRef = new WeakRef(container)
     this.#shutdownTimeoutMs = settings.shutdownTimeout
     this.#log = createLog(name, settings.logger)
-    this.#elections = elections
   }
 
   onModuleInit(): void {
@@ -304,7 +307,15 @@ class Lifecycle
     runningApplications.add(this.#containerRef)
 
     const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, warn: this.#log.warn }
-    this.#elections.add(createCandidates(this.#container, this.#name, context))
+    this.#candidates = createCandidates(this.#container, this.#name, context)
+  }
+
+  afterBootstrap(): void {
+    for (const candidate of this.#candidates) candidate.start()
+  }
+
+  async beforeShutdown(): Promise<void> {
+    await Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
   }
 
   /**

@@ -1,0 +1,87 @@
+// Provides two hooks that Nest lacks: one after all other bootstrap hooks of an application, and one before all its
+// other shutdown hooks. Elections begin and end in them, so an application that fails to start never leads, and a
+// leader never finds its connections closed.
+//
+// Nest calls each hook for one module after the other, in descending order of the modules' `distance` from the root, so
+// the two modules in this file give themselves the extreme distances. Nest 11 and 12 reverse that order at shutdown
+// whereas Nest 10 does not, which is why both modules begin the shutdown.
+//
+// `distance` is a public property, but Nest's manual does not mention it. If Nest ever ignored it, the hooks would
+// still run, only in the ordinary order.
+
+import { Module, type OnApplicationBootstrap, type OnModuleDestroy, type Type } from '@nestjs/common'
+import { ModulesContainer } from '@nestjs/core'
+import { validateJobNames } from './discovery'
+
+export interface OuterHookListener {
+  afterBootstrap(): void
+  beforeShutdown(): Promise<void>
+}
+
+/** Calls the listeners of one application, of which each of its Redlocks has one. */
+export class OuterHooks implements OnApplicationBootstrap, OnModuleDestroy {
+  readonly #container: ModulesContainer
+  readonly #listeners: OuterHookListener[] = []
+  #shutdown: Promise<unknown> | undefined
+
+  constructor(container: ModulesContainer) {
+    this.#container = container
+  }
+
+  add(listener: OuterHookListener): void {
+    this.#listeners.push(listener)
+  }
+
+  onApplicationBootstrap(): void {
+    // This is the last reason for which the start can fail, because the scheduler registers its jobs in the same hook.
+    validateJobNames(this.#container)
+
+    for (const listener of this.#listeners) listener.afterBootstrap()
+  }
+
+  async onModuleDestroy(): Promise<void> {
+    this.#shutdown ??= Promise.allSettled(this.#listeners.map((listener) => listener.beforeShutdown()))
+    await this.#shutdown
+  }
+}
+
+/** Comes last at start-up, and first in the shutdown of Nest 11 and 12. */
+export class RedlockHooksModule {}
+
+Module({
+  providers: [
+    {
+      provide: OuterHooks,
+      useFactory: (container: ModulesContainer) => {
+        setDistance(container, RedlockHooksModule, -Infinity)
+        return new OuterHooks(container)
+      },
+      inject: [ModulesContainer],
+    },
+  ],
+  exports: [OuterHooks],
+})(RedlockHooksModule)
+
+/** Comes first in the shutdown of Nest 10. */
+export class RedlockShutdownHookModule {}
+
+Module({
+  imports: [RedlockHooksModule],
+  providers: [
+    {
+      provide: Symbol('quorlock.beforeShutdown'),
+      useFactory: (container: ModulesContainer, hooks: OuterHooks): OnModuleDestroy => {
+        setDistance(container, RedlockShutdownHookModule, Infinity)
+        return { onModuleDestroy: () => hooks.onModuleDestroy() }
+      },
+      inject: [ModulesContainer, OuterHooks],
+    },
+  ],
+})(RedlockShutdownHookModule)
+
+/** Nest computes the distances before it creates the providers, and sorts the modules only afterwards. */
+function setDistance(container: ModulesContainer, type: Type, distance: number): void {
+  for (const module of container.values()) {
+    if (module.metatype === type) module.distance = distance
+  }
+}
