@@ -12,7 +12,7 @@ import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, valida
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
-import { CLAIM, DEFAULT_TTL, DRAIN, END_ELECTIONS, LOCK_CONTEXT, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
+import { BEGIN_SHUTDOWN, CLAIM, DEFAULT_TTL, DRAIN, LOCK_CONTEXT, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -64,13 +64,16 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * renewed automatically for up to `maxHold`, even while the event loop is blocked for up to a minute. If the release
    * fails, you still get the result, up to `nodeTimeout` later.
    *
+   * **Begin and commit your transaction inside `fn`,** or the lock ends before the commit and the next holder reads the
+   * old data. Also read inside `fn`, and from your primary database, because data from replicas, caches and DataLoaders
+   * may be older than the lock.
+   *
    * A lock can be lost while `fn` is running, for example during an outage. `lock.signal` then aborts, but nothing can
    * interrupt `fn`, and the call still resolves with its result unless you set `throwIfLost`. If your code does not
    * watch for lost locks, or if a loss is only discovered by the release, quorlock emits a process warning
    * (`QUORLOCK_LOST`) the first time it happens.
    *
-   * Inside `fn`, read from your primary database, because data from replicas, caches and DataLoaders may be older than
-   * the lock. Locks are not reentrant: if `fn` awaits another call for the same key, that call fails after its `wait`.
+   * Locks are not reentrant: if `fn` awaits another call for the same key, that call fails after its `wait`.
    *
    * @example
    * ```ts
@@ -512,8 +515,9 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /** @internal */
-  [END_ELECTIONS](): void {
+  [BEGIN_SHUTDOWN](waitLimitMs: number): void {
     this.#campaigns.stopAll()
+    this.#context.source.limitWaits(waitLimitMs)
   }
 
   /** @internal */

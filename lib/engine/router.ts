@@ -70,6 +70,10 @@ export class Router implements RedisSource {
     for (const client of this.partitions) client.probeWrites()
   }
 
+  limitWaits(limitMs: number): void {
+    for (const client of this.partitions) client.limitWaits(limitMs)
+  }
+
   drain(): void {
     for (const client of this.partitions) client.drain()
   }

@@ -130,8 +130,8 @@ export class LockLostError extends LockError {
 }
 
 /**
- * The call was made after `close()` or after NestJS began to shut down, or was still waiting at that moment. Fix the
- * order of your shutdown.
+ * The call was made after `close()`, or was still waiting at that moment. While a NestJS application shuts down, it
+ * also ends a call that has waited for another holder for `shutdownTimeout`.
  *
  * It is also thrown if a bug in quorlock has stopped this `Redlock` and its locks. In that case, create a new instance
  * and report the process warning `QUORLOCK_INTERNAL`.

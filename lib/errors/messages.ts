@@ -425,6 +425,10 @@ export function closedError(operation: string, key?: LockKey): RedlockClosedErro
   return createClosedError(operation, key, 'this Redlock is closed or shutting down')
 }
 
+export function waitLimitError(key: LockKey): RedlockClosedError {
+  return createClosedError('lock', key, 'the application is shutting down, and the call has waited for shutdownTimeout')
+}
+
 /** After a panic in the addon. */
 export function panicError(operation: string, key?: LockKey): RedlockClosedError {
   return createClosedError(operation, key, `a bug in quorlock has stopped this Redlock. ${PANIC_HINT}`)

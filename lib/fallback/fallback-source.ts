@@ -14,7 +14,7 @@ import type { Emitter, Partition } from '../events/emitter'
 import type { Grant, LockSource } from '../lock/source'
 import { type LockRequest, type Settings, withWait } from '../options/options'
 import type { Redlock } from '../redlock'
-import { DRAIN, PARTS } from '../runtime/symbols'
+import { BEGIN_SHUTDOWN, DRAIN, PARTS } from '../runtime/symbols'
 import { getErrorMessage } from '../runtime/warnings'
 import type { CloseOptions, Stats } from '../types'
 import { CircuitBreaker } from './circuit-breaker'
@@ -68,7 +68,12 @@ export class FallbackSource implements LockSource {
     }
   }
 
-  // The Redlock may have calls of its own, such as elections, so these two go through the instance.
+  // The Redlock may have calls of its own, such as elections, so these three go through the instance.
+
+  limitWaits(limitMs: number): void {
+    this.#redlock[BEGIN_SHUTDOWN](limitMs)
+    this.#fallback.limitWaits(limitMs)
+  }
 
   drain(): void {
     this.#redlock[DRAIN]()

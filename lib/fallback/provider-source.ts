@@ -11,14 +11,16 @@ import type { Emitter } from '../events/emitter'
 import { LockHandle } from '../lock/handle'
 import { PendingCalls } from '../lock/pending-calls'
 import type { Grant, LockCallback, LockSource } from '../lock/source'
+import { WaitLimit } from '../lock/wait-limit'
 import { hasCallback, type LockRequest, type Settings } from '../options/options'
 import { BaseRedlock } from '../redlock'
-import { DRAIN } from '../runtime/symbols'
+import { BEGIN_SHUTDOWN, DRAIN } from '../runtime/symbols'
 import type { AcquireOptions, CloseOptions, FallbackCallOptions, FallbackProvider, Lock, Stats } from '../types'
 
 /** A fallback, with the additional members that the providers of this package have. */
 interface Provider extends FallbackProvider {
   stats?(): Pick<Stats, 'held'>
+  [BEGIN_SHUTDOWN]?(waitLimitMs: number): void
   [DRAIN]?(): void
 }
 
@@ -62,6 +64,11 @@ export class ProviderSource implements LockSource {
       detach()
       return grant
     })
+  }
+
+  limitWaits(limitMs: number): void {
+    if (this.#provider[BEGIN_SHUTDOWN]) this.#provider[BEGIN_SHUTDOWN](limitMs)
+    else this.#pending.limitWaits(new WaitLimit(this, this.#settings, limitMs))
   }
 
   drain(): void {

@@ -1,10 +1,18 @@
 // Tracks the calls that are waiting for something outside the native engine, which therefore cannot cancel them.
 
+import type { LockRequest } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
+import type { Grant } from './source'
+import type { WaitLimit } from './wait-limit'
 
 interface PendingCall {
-  readonly key: LockKey
+  readonly request: LockRequest
+  /** Stops the work behind the call. */
+  readonly controller: AbortController
+  readonly work: Promise<Grant>
+  readonly resolve: (result: Grant | Promise<Grant>) => void
+  readonly reject: (reason: unknown) => void
   /** Managed by `listenForAbort`. */
   signal: AbortSignalLike | null
 }
@@ -15,50 +23,66 @@ interface PendingCall {
  * `close()` does, however long the work behind it takes to notice.
  */
 export class PendingCalls {
-  /** Maps each call to the function that cancels it. */
-  readonly #calls = new Map<PendingCall, (reason: unknown) => void>()
+  readonly #calls = new Set<PendingCall>()
+  #waitLimit: WaitLimit | null = null
 
   get count(): number {
     return this.#calls.size
   }
 
   /**
-   * Runs `work`, and settles as it does, unless the call is cancelled first.
+   * Settles as the work does, unless the call is cancelled first.
    *
-   * `work` receives a signal that aborts on cancellation, and a function `detach`. Once `work` has called `detach`,
-   * typically because it has got its lock, the call can no longer be cancelled.
+   * The work receives a signal that aborts on cancellation, and a function `detach`, which it calls when it has got its
+   * lock. From then on, the call can no longer be cancelled.
    */
-  run<T>(
-    { key, signal }: { readonly key: LockKey; readonly signal: AbortSignalLike | null },
-    work: (signal: AbortSignal, detach: () => void) => T | PromiseLike<T>,
-  ): Promise<T> {
+  run(request: LockRequest, startWork: (signal: AbortSignal, detach: () => void) => Promise<Grant>): Promise<Grant> {
+    const { signal } = request
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
 
     return new Promise((resolve, reject) => {
       const controller = new AbortController()
-      const call: PendingCall = { key, signal: null }
+      const detach = () => this.#detach(call)
+      const work = startWork(controller.signal, detach)
+      const call: PendingCall = { request, controller, work, resolve, reject, signal: null }
 
-      const detach = () => {
-        stopListeningForAbort(call)
-        this.#calls.delete(call)
-      }
-      const cancel = (reason: unknown) => {
-        detach()
-        reject(reason)
-        controller.abort(reason)
-      }
+      if (signal !== null) listenForAbort(signal, call, () => this.#reject(call, getAbortReason(signal)))
+      this.#calls.add(call)
+      this.#limitWait(call)
 
-      if (signal !== null) listenForAbort(signal, call, () => cancel(getAbortReason(signal)))
-      this.#calls.set(call, cancel)
-
-      // The async wrapper turns a synchronous exception into a rejection.
-      const result = (async () => work(controller.signal, detach))()
-      result.then(resolve, reject).finally(detach)
+      work.then(resolve, reject).finally(detach)
     })
+  }
+
+  limitWaits(limit: WaitLimit): void {
+    this.#waitLimit = limit
+    for (const call of this.#calls) this.#limitWait(call)
   }
 
   /** Cancels every call, each with an error of its own. */
   rejectAll(createError: (operation: 'lock', key: LockKey) => Error): void {
-    for (const [call, cancel] of [...this.#calls]) cancel(createError('lock', call.key))
+    for (const call of [...this.#calls]) this.#reject(call, createError('lock', call.request.key))
+  }
+
+  #limitWait(call: PendingCall): void {
+    this.#waitLimit?.watch(call.request, (makeLastAttempt) => {
+      if (!this.#detach(call)) return
+
+      // Until the work has stopped, it would be in the way of the last attempt.
+      call.resolve(call.work.then(makeLastAttempt, makeLastAttempt))
+      call.controller.abort()
+    })
+  }
+
+  #reject(call: PendingCall, reason: unknown): void {
+    this.#detach(call)
+    call.reject(reason)
+    call.controller.abort(reason)
+  }
+
+  /** Returns false if the call had been detached before. */
+  #detach(call: PendingCall): boolean {
+    stopListeningForAbort(call)
+    return this.#calls.delete(call)
   }
 }

@@ -22,6 +22,9 @@ export interface LockSource {
   /** A shortcut for a single attempt. It resolves with null if others hold the lock, which saves creating an error. */
   tryAcquire?(request: LockRequest): Promise<Grant | null>
 
+  /** Lets waiting and future requests wait for at most `limitMs` more. See wait-limit.ts. */
+  limitWaits(limitMs: number): void
+
   /** Rejects waiting and future requests. Locks that are held stay held, and are still renewed. */
   drain(): void
 

@@ -33,15 +33,13 @@ export interface ModuleOptions {
   fallback?: Fallback | undefined
 
   /**
-   * How long running work may take to finish at shutdown, in milliseconds, from 0 to 2^31 - 1. After that, its locks
-   * are released and their signals abort. Running HTTP requests can lock until then. Nest waits for them without a
-   * limit, and they keep the locks that they hold.
+   * How long the shutdown waits for locks, in milliseconds, from 0 to 2^31 - 1. It limits three things separately:
    *
-   * It is also how long the hooks of `@LeaderElection` may go on after the end of a term. At shutdown, that wait comes
-   * first, so an application with a leader can take twice this time.
-   *
-   * Modules that close earlier, such as TypeORM's, may wait for this work forever, so give a fallback on Postgres a
-   * pool of its own.
+   * - How long a call waits for another holder once the shutdown has begun. It then rejects with a
+   *   `RedlockClosedError`. A free key is granted for as long as Nest serves requests.
+   * - How long the remaining holders, such as cron jobs, may go on after the last request. Their locks are then
+   *   released, and their signals abort.
+   * - How long the hooks of `@LeaderElection` may go on after the end of a term, at shutdown or at any other time.
    *
    * @default 4000
    */

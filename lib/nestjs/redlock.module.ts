@@ -11,7 +11,6 @@ import {
   Module,
   type OnApplicationBootstrap,
   type OnApplicationShutdown,
-  type OnModuleDestroy,
   type OnModuleInit,
   type Provider,
 } from '@nestjs/common'
@@ -28,8 +27,7 @@ import {
 } from '../errors/validate'
 import { allowedOptions } from '../options/options'
 import { Redlock } from '../redlock'
-import { now, systemClock } from '../runtime/clock'
-import { DRAIN, END_ELECTIONS, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
+import { BEGIN_SHUTDOWN, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
 import type { RedlockOptions } from '../types'
 import type { Candidate } from './candidate'
 import {
@@ -87,8 +85,8 @@ interface ModuleSettings {
  * Creates a {@link Redlock} that you can inject, and closes it with the application. The application starts even while
  * the nodes are down.
  *
- * Register the module once for each name, right after `TypeOrmModule` if you use it. If your own code closes a database
- * pool, call `await redlock.close()` first. docs/nestjs/shutdown.md explains why.
+ * Register the module once for each name. If you have locked work outside requests, such as cron jobs, your database
+ * has to close after this module. docs/nestjs/shutdown.md shows how.
  *
  * @example
  * ```ts
@@ -263,18 +261,12 @@ function addExceptionFilter(config: ApplicationConfig): void {
 /**
  * Ties one Redlock to the lifecycle of its application. The hooks are listed in the order in which Nest calls them.
  *
- * At start-up, it checks the decorators that use the instance, and registers its candidates. During the shutdown,
- * the requests that Nest is waiting for can go on locking until `shutdownTimeout` has passed. The Redlock is closed
- * after them, and its remaining holders get the rest of that time.
+ * At start-up, it checks the decorators that use the instance, and starts its candidates. During the shutdown, calls
+ * get their locks for as long as Nest serves requests, but none waits for another holder for longer than
+ * `shutdownTimeout`. The Redlock is closed after the last request, and its remaining holders then get that time too.
  */
 class Lifecycle
-  implements
-    OnModuleInit,
-    OnApplicationBootstrap,
-    OuterHookListener,
-    OnModuleDestroy,
-    BeforeApplicationShutdown,
-    OnApplicationShutdown
+  implements OnModuleInit, OnApplicationBootstrap, OuterHookListener, BeforeApplicationShutdown, OnApplicationShutdown
 {
   readonly #name: string
   readonly #redlock: ProvidedRedlock
@@ -284,8 +276,6 @@ class Lifecycle
   readonly #shutdownTimeoutMs: number
   readonly #log: InstanceLog
   #candidates: Candidate[] = []
-  #shutdownDeadline = 0
-  #cancelDrain: (() => void) | undefined
 
   constructor(name: string, redlock: ProvidedRedlock, settings: ModuleSettings, container: ModulesContainer) {
     assertSingleRegistration(name, container)
@@ -315,41 +305,23 @@ class Lifecycle
   }
 
   async beforeShutdown(): Promise<void> {
-    await Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
-  }
-
-  /**
-   * Marks the shutdown in its very first hook, because other providers may already close the Redlock in the next one.
-   */
-  onModuleDestroy(): void {
     closing.add(unwrapProxy(this.#redlock))
+    const termsEnded = Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
+    asRealRedlock(this.#redlock)?.[BEGIN_SHUTDOWN](this.#shutdownTimeoutMs)
+
+    await termsEnded
   }
 
-  /** Nest is about to wait for its running requests, without a limit. The drain ends those that still wait for a lock. */
   beforeApplicationShutdown(): void {
     finishing.add(unwrapProxy(this.#redlock))
-    this.#shutdownDeadline = now() + this.#shutdownTimeoutMs
-
-    const redlock = asRealRedlock(this.#redlock)
-    if (redlock === undefined) return
-
-    unwrapProxy(redlock)[END_ELECTIONS]()
-    this.#cancelDrain = systemClock.after(this.#shutdownTimeoutMs, () => redlock[DRAIN](), { unref: true })
   }
 
-  /**
-   * Nest calls this hook for one module after the other. The deadline was set before, so that the timeouts of several
-   * instances do not add up.
-   */
   async onApplicationShutdown(): Promise<void> {
-    this.#cancelDrain?.()
-
     // On a manual clock, a timeout would never expire.
     const hasManualClock = asRealRedlock(this.#redlock)?.[MANUAL_CLOCK]
-    const timeout = Math.max(0, Math.ceil(this.#shutdownDeadline - now()))
 
     try {
-      await this.#redlock.close?.(hasManualClock ? undefined : { timeout })
+      await this.#redlock.close?.(hasManualClock ? undefined : { timeout: this.#shutdownTimeoutMs })
     } catch (error) {
       // An error here must not interrupt the shutdown of the application.
       this.#log.warn(`close() failed: ${(error as Partial<Error> | undefined)?.message ?? error}`)

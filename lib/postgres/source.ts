@@ -21,6 +21,7 @@ import { Emitter } from '../events/emitter'
 import type { LeaseIssuer } from '../lock/lease'
 import { PendingCalls } from '../lock/pending-calls'
 import type { Grant, LockSource } from '../lock/source'
+import { WaitLimit } from '../lock/wait-limit'
 import {
   type LockRequest,
   MAX_TTL_MS,
@@ -121,6 +122,10 @@ export class PostgresSource implements LockSource, LeaseIssuer {
         throw error
       }
     })
+  }
+
+  limitWaits(limitMs: number): void {
+    this.#pending.limitWaits(new WaitLimit(this, this.settings, limitMs))
   }
 
   drain(): void {

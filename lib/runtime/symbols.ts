@@ -18,8 +18,8 @@ export const MANUAL_CLOCK: unique symbol = Symbol.for('quorlock.manualClock')
 /** The method that makes an instance reject new and waiting calls, while its locks stay held. */
 export const DRAIN: unique symbol = Symbol.for('quorlock.drain')
 
-/** The method that ends the campaigns and terms of `runAsLeader()` on an instance, and rejects new ones. */
-export const END_ELECTIONS: unique symbol = Symbol.for('quorlock.endElections')
+/** The method that ends the elections of an instance for good, and limits how long its calls wait for other holders. */
+export const BEGIN_SHUTDOWN: unique symbol = Symbol.for('quorlock.beginShutdown')
 
 /** The method by which an instance logs a warning. */
 export const WARN: unique symbol = Symbol.for('quorlock.warn')

@@ -1,13 +1,31 @@
 // The shutdown of an application: which calls it refuses, which locked functions may finish, and in which order modules end.
 
 import { strict as assert } from 'node:assert'
-import { test } from 'node:test'
-import { Controller, Injectable, Post } from '@nestjs/common'
+import { once } from 'node:events'
+import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Controller, Injectable, Post, type Type } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
+import { ExpressAdapter } from '@nestjs/platform-express'
+import { FastifyAdapter } from '@nestjs/platform-fastify'
 import { Test } from '@nestjs/testing'
 import type { Lock, Redlock } from 'quorlock'
 import { getRedlockToken, OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
-import { createDeferred, FailingStart, memory, moduleOf, nest, Recorder, start, waitFor } from './support.js'
+import {
+  createDeferred,
+  FailingStart,
+  failureOf,
+  memory,
+  moduleOf,
+  nest,
+  PATIENT,
+  Recorder,
+  required,
+  servers,
+  start,
+  waitFor,
+  withTimeout,
+} from './support.js'
 
 const timeline: string[] = []
 
@@ -62,10 +80,11 @@ async function startApp(options: object, order = redlockFirst) {
   return { app, redlock: app.get(RedlockService, { strict: false }), worker: app.get(Worker, { strict: false }) }
 }
 
-test('shutdown lets a running locked function finish, but rejects waiting and new lock calls', async () => {
-  const { app, redlock, worker } = await startApp({})
+test('the last hook of the shutdown lets a running locked function finish, but rejects waiting and new calls', async () => {
+  const { app, redlock, worker } = await startApp({ shutdownTimeout: 120_000 })
   const { promise: finished, resolve: done } = createDeferred()
   const job = worker.work(finished)
+  worker.jobs = [] // so that only RedlockModule waits for it
   await waitFor(() => worker.lock !== undefined)
   const waiting = assert.rejects(redlock.acquire('lock:first', 1000, { wait: 60_000 }), { code: 'ERR_REDLOCK_CLOSED' })
   const skipped = assert.rejects(worker.tryNext(), { code: 'ERR_REDLOCK_CLOSED' })
@@ -108,9 +127,9 @@ test('a function that is still running after shutdownTimeout loses its lock, and
   await lockedCall
 })
 
-test('at shutdown, two Redlock instances share one shutdownTimeout instead of each waiting for it, and log their unreleased locks', async (t) => {
+test('the holders of each Redlock instance get its whole shutdownTimeout, and the locks that outlast it are logged', async (t) => {
   const logger = new Recorder()
-  const settings = { shutdownTimeout: 500, logger }
+  const settings = { shutdownTimeout: 50, logger }
   const imports = ['a', 'b'].map((name) => RedlockModule.forRoot({ nodes: memory(), name, ...settings }))
   const app = await start(t, { imports: [...imports, RedlockModule.forRoot({ nodes: memory() })] })
   const timeouts: Record<string, number> = {}
@@ -124,9 +143,7 @@ test('at shutdown, two Redlock instances share one shutdownTimeout instead of ea
     if (name !== 'default') await redlock.acquire(`lock:${name}`, 30_000)
   }
   await app.close()
-  const { a = Number.NaN, b = Number.NaN, default: byDefault = Number.NaN } = timeouts
-  assert.ok(Math.min(a, b) < 100, 'the second instance has what the first has left')
-  assert.ok(byDefault <= 4000, 'Jest ends a hook after 5 s')
+  assert.deepEqual(timeouts, { a: 50, b: 50, default: 4000 })
   const lost = logger.lines.filter((line) => line.includes('lost')).sort()
   const line = (name: string) =>
     `warn [Redlock:${name}] lost the lock "lock:${name}": it was not released before the timeout of close()`
@@ -164,9 +181,14 @@ test('the application still shuts down if closing the Redlock fails', async () =
   assert.equal(timeline.at(-1)?.startsWith('worker'), true)
 })
 
-/** Starts an HTTP application, sends it an order, and begins the shutdown while that order is about to lock. */
-async function shutDownDuringOrder(shutdownTimeout: number) {
-  const [arrived, finishing, mayLock] = [createDeferred(), createDeferred(), createDeferred()]
+type Server = 'Express' | 'Fastify' | 'Apollo'
+
+/** Apollo drains the HTTP server in a hook of its own, before Nest does. Only the project for Nest 11 has it. */
+const SERVERS: Server[] = nest === 11 ? ['Express', 'Fastify', 'Apollo'] : ['Express', 'Fastify']
+
+/** Starts a shop, and sends it an order, which locks the book once the test calls `mayLock`. */
+async function startOrder(t: TestContext, server: Server, options: object) {
+  const [arrived, mayLock, begun] = [createDeferred(), createDeferred(), createDeferred()]
 
   @Controller()
   class Orders {
@@ -183,43 +205,140 @@ async function shutDownDuringOrder(shutdownTimeout: number) {
     async tick(): Promise<string | undefined> {
       return 'ran'
     }
-
-    beforeApplicationShutdown() {
-      setImmediate(finishing.resolve)
-    }
   }
 
-  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout })]
-  const app = await NestFactory.create(moduleOf({ imports, controllers: [Orders] }), { logger: false })
+  const locks = RedlockModule.forRoot({ nodes: memory(), logger: false, ...options })
+  const metadata = server === 'Apollo' ? withApollo(Orders) : { imports: [], controllers: [Orders] }
+  const module = moduleOf({ ...metadata, imports: [locks, ...metadata.imports] })
+  const adapter = server === 'Fastify' ? new FastifyAdapter() : new ExpressAdapter()
+  const app = await NestFactory.create(module, adapter, { logger: false })
   await app.listen(0, '127.0.0.1')
-  const orders = app.get(Orders)
-  const book = await orders.redlock.acquire('lock:book', 60_000)
 
-  const response = fetch(await app.getUrl(), { method: 'POST', headers: { connection: 'close' } })
+  const orders = app.get(Orders)
+  await orders.redlock.connect({ timeout: 60_000 })
+  // A term ends in the first hook of the shutdown.
+  orders.redlock.runAsLeader('lock:leader', 5000, ({ signal }) => once(signal, 'abort')).then(begun.resolve)
+
+  const url = `${await app.getUrl()}/${server === 'Apollo' ? 'graphql' : ''}`
+  const headers = { connection: 'close', 'content-type': 'application/json' }
+  const answer = fetch(url, { method: 'POST', headers, body: '{"query":"mutation { place }"}' }).then((r) => r.text())
   await arrived.promise
-  const closed = app.close()
-  await finishing.promise
-  return { orders, book, mayLock, response, closed }
+
+  let closed: Promise<void> | undefined
+  t.after(() => closed)
+  const beginShutdown = () => {
+    closed = app.close()
+    return begun.promise
+  }
+  return { orders, redlock: orders.redlock, answer, mayLock: mayLock.resolve, beginShutdown }
 }
 
-test('a request that Nest is waiting for can lock during the shutdown, but no tick or term begins', async () => {
-  const { orders, book, mayLock, response, closed } = await shutDownDuringOrder(120_000)
+/** Makes the method `place` of this class a mutation. */
+function withApollo(type: Type) {
+  const { GraphQLModule, Mutation, Resolver } = required('@nestjs/graphql')
+  Mutation('place')(type.prototype, 'place', Object.getOwnPropertyDescriptor(type.prototype, 'place'))
+  Resolver()(type)
+
+  const typeDefs = 'type Query { nothing: String } type Mutation { place: String }'
+  const driver = required('@nestjs/apollo').ApolloDriver
+  return { imports: [GraphQLModule.forRoot({ driver, typeDefs })], providers: [type] }
+}
+
+for (const server of SERVERS) {
+  test(`a request that ${server} still serves gets a free key, however long ago shutdownTimeout has passed`, async (t) => {
+    const nodes = (await servers(t, 1)).map(({ url }) => url)
+    const { answer, mayLock, beginShutdown } = await startOrder(t, server, { nodes, ...PATIENT, shutdownTimeout: 0 })
+    await beginShutdown()
+    await sleep(100)
+
+    mayLock()
+    assert.match(await answer, /sold/)
+  })
+
+  test(`a request that ${server} still serves gets its lock if the holder releases it within shutdownTimeout`, async (t) => {
+    const { redlock, answer, mayLock, beginShutdown } = await startOrder(t, server, { shutdownTimeout: 120_000 })
+    const book = await redlock.acquire('lock:book', 60_000)
+    await beginShutdown()
+
+    mayLock()
+    await waitFor(() => redlock.stats().waiting === 1)
+    await book.release()
+    assert.match(await answer, /sold/)
+  })
+
+  test(`a request on ${server} that was waiting before the shutdown is refused shutdownTimeout after its beginning`, async (t) => {
+    const { redlock, answer, mayLock, beginShutdown } = await startOrder(t, server, { shutdownTimeout: 100 })
+    await redlock.acquire('lock:book', 60_000)
+    mayLock()
+    await sleep(200)
+
+    const since = performance.now()
+    await beginShutdown()
+    assert.match(await answer, /ERR_REDLOCK_CLOSED/)
+    assert.ok(performance.now() - since >= 90)
+  })
+
+  test(`a request on ${server} that begins to wait during the shutdown is refused shutdownTimeout later`, async (t) => {
+    const { redlock, answer, mayLock, beginShutdown } = await startOrder(t, server, { shutdownTimeout: 100 })
+    await redlock.acquire('lock:book', 60_000)
+    await beginShutdown()
+    await sleep(200)
+
+    const since = performance.now()
+    mayLock()
+    assert.match(await answer, /ERR_REDLOCK_CLOSED/)
+    assert.ok(performance.now() - since >= 90)
+  })
+
+  test(`work outside requests gets the whole shutdownTimeout, however long ${server} has waited for a request`, async (t) => {
+    const { redlock, answer, mayLock, beginShutdown } = await startOrder(t, server, { shutdownTimeout: 100 })
+    await beginShutdown()
+    await sleep(200)
+
+    const job = await redlock.acquire('lock:job', 60_000)
+    const lostAt = once(job.signal, 'abort').then(() => performance.now())
+    const since = performance.now()
+    mayLock()
+    await answer
+    assert.ok((await lostAt) - since >= 90)
+  })
+}
+
+test('no tick or term begins while Nest waits for a request', async (t) => {
+  const { orders, redlock, answer, mayLock, beginShutdown } = await startOrder(t, 'Express', {})
+  await beginShutdown()
+  await sleep(0) // Nest's remaining hooks run in microtasks
+
   assert.equal(await orders.tick(), undefined)
-  await assert.rejects(
-    orders.redlock.runAsLeader('lock:leader', 5000, () => {}),
-    { code: 'ERR_REDLOCK_CLOSED' },
-  )
-
-  mayLock.resolve()
-  await waitFor(() => orders.redlock.stats().waiting === 1)
-  await book.release()
-  assert.equal(await (await response).text(), 'sold')
-  await closed
+  await assert.rejects(redlock.runAsLeader('lock:leader', 5000, assert.fail as () => void), {
+    code: 'ERR_REDLOCK_CLOSED',
+  })
+  mayLock()
+  await answer
 })
 
-test('a request that still waits for its lock when shutdownTimeout has passed gets a 503', async () => {
-  const { mayLock, response, closed } = await shutDownDuringOrder(50)
-  mayLock.resolve()
-  assert.equal((await response).status, 503)
-  await closed
-})
+for (const [store, options] of Object.entries({
+  'the nodes': () => ({ nodes: memory() }),
+  'a fallback': () => ({ nodes: 'redis://127.0.0.1:1', fallback: 'local' as const }),
+})) {
+  test(`waits for a holder on ${store} end after shutdownTimeout, even while another module is in its first hook`, async (t) => {
+    let errors: Promise<{ code: string }[]> | undefined
+    const slow = { provide: 'slow', useValue: { onModuleDestroy: () => errors } }
+    const locks = RedlockModule.forRoot({ ...options(), logger: false, shutdownTimeout: 20 })
+    const app = await start(t, { imports: [locks], providers: [slow] })
+    const redlock = app.get(RedlockService)
+
+    await redlock.acquire('lock:book', 60_000)
+    const wait = { wait: 120_000 }
+    const calls = [
+      redlock.withLock('lock:book', 5000, () => {}, wait),
+      redlock.tryWithLock('lock:book', 5000, () => {}, wait),
+      redlock.acquire('lock:book', 5000, wait),
+      redlock.tryAcquire('lock:book', 5000, wait),
+    ]
+    errors = Promise.all(calls.map(failureOf))
+    await withTimeout(60_000, app.close())
+
+    for (const { code } of await errors) assert.equal(code, 'ERR_REDLOCK_CLOSED')
+  })
+}

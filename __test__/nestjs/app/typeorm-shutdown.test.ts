@@ -68,16 +68,6 @@ class Orders extends WorkerHost {
   }
 }
 
-/** Waits for locked functions on Nest 10, before the database ends. */
-@Injectable()
-class EarlyEnd {
-  constructor(private readonly redlock: RedlockService) {}
-
-  async beforeApplicationShutdown() {
-    await this.redlock.close({ timeout: 20_000 })
-  }
-}
-
 /** Global, and imported before RedlockModule: on Nest 11 and 12 it ends after it. */
 @Injectable()
 class FallbackLocks implements OnApplicationShutdown {
@@ -128,7 +118,9 @@ async function startApp(t: TestContext, layer: 'nodes' | 'fallback', providers: 
     }),
   })
   const queues = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: QUEUE })]
-  const imports = [database(), FallbackModule, locks, LastModule, ...queues]
+  const ordered =
+    nest === 10 ? [moduleOf({ imports: [locks] }), database(), FallbackModule] : [database(), FallbackModule, locks]
+  const imports = [...ordered, LastModule, ...queues]
   const module = moduleOf({ imports, providers: [Work, ...providers] })
   const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false })
   let closing: Promise<void> | undefined
@@ -169,9 +161,9 @@ describe('with TypeORM, BullMQ and a fallback', () => {
     }
   })
 
-  test('a withLock() callback keeps its lock and its TypeORM connection during shutdown (on Nest 10, if the Redlock is closed early)', async (t) => {
+  test('a withLock() callback keeps its lock and its TypeORM connection during shutdown', async (t) => {
     for (const layer of ['nodes', 'fallback'] as const) {
-      const { app, close, work, redlock } = await startApp(t, layer, nest === 10 ? [EarlyEnd] : [])
+      const { app, close, work, redlock } = await startApp(t, layer, [])
       const lockedCall = redlock.withLock('lock:section', 5000, (lock) => work.run(lock))
       await waitFor(() => work.isRunning, { what: 'the callback is running' })
       const closing = close()
@@ -182,6 +174,23 @@ describe('with TypeORM, BullMQ and a fallback', () => {
       await lockedCall
       assert.deepEqual(work.outcome, { isWritten: true, isHeld: true, degraded: layer === 'fallback' })
     }
+  })
+
+  test('with a shutdownTimeout of 0, the Postgres fallback still grants a free key, and ends the wait for a held one', async (t) => {
+    const outcomes: string[] = []
+    const lockInHook = (redlock: RedlockService) => ({
+      async onModuleDestroy() {
+        for (const key of ['lock:free', 'lock:held']) {
+          outcomes.push(await redlock.withLock(key, 5000, () => 'granted', { wait: 120_000 }).catch(({ code }) => code))
+        }
+      },
+    })
+    const provider = { provide: 'hook', useFactory: lockInHook, inject: [RedlockService] }
+    const { close, redlock } = await startApp(t, 'fallback', [provider], 0)
+
+    await redlock.acquire('lock:held', 60_000)
+    await withTimeout(60_000, close())
+    assert.deepEqual(outcomes, ['granted', 'ERR_REDLOCK_CLOSED'])
   })
 
   test('a callback that never finishes loses its Postgres fallback lock after shutdownTimeout, so the application can close', async (t) => {

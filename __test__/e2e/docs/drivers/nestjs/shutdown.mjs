@@ -31,7 +31,7 @@ export default {
       redlock,
       () => app.close(),
       async ({ timeout }) => {
-        assert.ok(timeout > 4000)
+        assert.equal(timeout, 20_000)
         await assert.rejects(redlock.acquire('lock:other', 5000), { code: 'ERR_REDLOCK_CLOSED' })
       },
     )
@@ -47,17 +47,6 @@ export default {
     )
     assert.ok(pool.ended)
     mock.method(pool, 'end', () => {}) // run-sample.mjs closes the application again, and a pool can end only once
-  },
-
-  'finish-locked-work.ts': async ({ FinishLockedWork }, { startApp, require }) => {
-    const database = { onApplicationShutdown: mock.fn() }
-    const app = await startApp({ providers: [{ provide: 'database', useValue: database }, FinishLockedWork] })
-    await finishDuringShutdown(
-      getRedlock(app, require),
-      () => app.close(),
-      () => assert.equal(database.onApplicationShutdown.mock.callCount(), 0),
-    )
-    assert.equal(database.onApplicationShutdown.mock.callCount(), 1)
   },
 
   'shutdown.mjs': async ({ closeOnSigterm }, { require, nodes }) => {
