@@ -53,6 +53,9 @@ const CALL_OPTIONS = allowedOptions('withLock').filter((name) => name !== 'signa
 
 const DECORATOR_OPTIONS = ['ttl', 'name', 'signal', ...CALL_OPTIONS]
 
+/** Where `@UseInterceptors` lists the interceptors of a method, in Nest 10, 11 and 12. */
+const INTERCEPTORS_METADATA = '__interceptors__'
+
 export function parseDecoratorArguments(
   decorator: string,
   key: LockKey | ((...args: never) => LockKey),
@@ -109,6 +112,8 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
       )
     }
 
+    assertNoInterceptor(method, decorator, where)
+
     const prototype = target as object
     injectContainer(prototype)
     getOwnDeclarations(prototype).push({
@@ -132,6 +137,22 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
     descriptor.value = wrapper
     return descriptor
   }
+}
+
+/**
+ * A decorator below ours normally runs inside the lock, but one that adds an interceptor only looks as if it did. If that
+ * interceptor commits a transaction, the next holder reads the old data.
+ */
+function assertNoInterceptor(method: Method, decorator: string, where: string): void {
+  const interceptors: object[] = Reflect.getOwnMetadata?.(INTERCEPTORS_METADATA, method) ?? []
+  if (interceptors.length === 0) return
+
+  const names = interceptors.map((entry) => (typeof entry === 'function' ? entry : entry.constructor)?.name).join(', ')
+  throw new TypeError(
+    `${decorator} on ${where}: a decorator below it adds an interceptor (${names}), but Nest runs every interceptor ` +
+      'outside the lock, wherever it is written. If it begins a transaction, remove it, and begin and commit the ' +
+      `transaction inside the locked function. Only an interceptor that needs no lock may simply move above ${decorator}`,
+  )
 }
 
 /** Creates the function that replaces the method. For @OncePerTick, ticks.ts decides whether it takes the lock. */

@@ -44,11 +44,12 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  * Runs the method while it holds a lock, like {@link Redlock.withLock}. Inside the method, `currentLock()` returns the
  * lock. The method keeps its metadata, its `name` and its `length`.
  *
- * Put this decorator above `@Transactional()`, or the lock ends before the commit. If the transaction begins earlier,
- * or if the method returns a stream, use the option `deferRelease`.
+ * **Begin and commit your transaction inside the method,** or the lock ends before the commit and the next caller reads
+ * the old data. Nest runs every interceptor outside the lock, so a transaction that an interceptor or the caller has
+ * begun is not covered. For that case, and for a method that returns a stream, there is the option `deferRelease`.
  *
- * When the application shuts down, calls that are still waiting reject, except that those of `@Cron`, `@Interval` and
- * `@Timeout` methods resolve with `undefined`.
+ * A call that the shutdown of the application cuts off rejects, except that those of `@Cron`, `@Interval` and `@Timeout`
+ * methods resolve with `undefined`.
  *
  * The method uses the Redlock of the application that created its object, or else that of the only running application.
  * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. Without a Redlock, the method
@@ -58,7 +59,8 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  * @param key What to lock, or a function that computes it from the method's arguments and `this`. Either declare the
  * types of that function's parameters, or name the method, as in `@WithLock<OrdersService['place']>`. If the function
  * returns an invalid key, the call rejects.
- * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
+ * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid, or if a decorator
+ * below this one adds an interceptor.
  * @example
  * ```ts
  * @Injectable()

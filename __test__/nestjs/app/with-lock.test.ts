@@ -3,7 +3,14 @@
 import { strict as assert } from 'node:assert'
 import { Readable } from 'node:stream'
 import { test } from 'node:test'
-import { applyDecorators, Injectable, SetMetadata, StreamableFile } from '@nestjs/common'
+import {
+  applyDecorators,
+  type CallHandler,
+  Injectable,
+  SetMetadata,
+  StreamableFile,
+  UseInterceptors,
+} from '@nestjs/common'
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter'
 import { Test } from '@nestjs/testing'
 import { LockContendedError } from 'quorlock'
@@ -276,6 +283,33 @@ class Jobs {
 
   @applyDecorators(SetMetadata('one', 1), WithLock('both', { ttl: 1000 }) as MethodDecorator, SetMetadata('two', 2))
   async both(_job: object, _token: string, ..._rest: unknown[]) {}
+}
+
+class TransactionInterceptor {
+  intercept(_context: unknown, next: CallHandler) {
+    return next.handle()
+  }
+}
+
+for (const [name, Locked] of Object.entries({ WithLock, TryWithLock, OncePerTick })) {
+  test(`@${name} refuses an interceptor below it when the class is declared, and accepts one above it`, () => {
+    const declare = (...decorators: unknown[]) => {
+      class Orders {
+        async place() {}
+      }
+      const descriptor = Object.getOwnPropertyDescriptor(Orders.prototype, 'place')
+      Reflect.decorate(decorators as MethodDecorator[], Orders.prototype, 'place', descriptor)
+    }
+    const locked = (Locked as (key: string) => unknown)('lock:book')
+    const message = /Orders\.place: .*\(TransactionInterceptor\).* outside the lock, wherever it is written/
+
+    for (const interceptor of [TransactionInterceptor, new TransactionInterceptor()]) {
+      const Transaction = applyDecorators(SetMetadata('mode', 'auto'), UseInterceptors(interceptor))
+      assert.throws(() => declare(locked, Transaction), { name: 'TypeError', message })
+      assert.throws(() => declare(locked, SetMetadata('between', true), Transaction), { message })
+      declare(Transaction, locked)
+    }
+  })
 }
 
 test('an @OnEvent handler with @WithLock runs while holding its lock', async (t) => {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
-import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
@@ -26,10 +25,10 @@ async function readAfterWait(redlock, key, send) {
 export default {
   'cards.controller.ts': async ({ CardsController }, tools) => {
     const { redlock, request } = await serve({ controllers: [CardsController] }, tools)
-    const redeem = async () => (await request('cards/1/redeem')).text()
-    assert.deepEqual((await Promise.all([redeem(), redeem()])).sort(), ['already redeemed', 'redeemed'])
+    const redeem = async (id) => (await request(`cards/${id}/redeem`)).text()
+    assert.deepEqual((await Promise.all([redeem('1'), redeem('01')])).sort(), ['already redeemed', 'redeemed'])
 
-    const busy = await redlock.withLock('lock:card:2', 60_000, () => request('cards/2/redeem'))
+    const busy = await redlock.withLock('lock:card:2', 60_000, () => request('cards/02/redeem'))
     assert.equal(busy.headers.get('retry-after'), '1')
     assert.deepEqual(await busy.json(), {
       statusCode: 409,
@@ -46,21 +45,37 @@ export default {
     assert.equal(await reindex(), 'rebuilt')
   },
 
-  'filters.ts': async ({ addFilters }, { require, load, nodes }) => {
-    const { RedlockModule, RedlockService } = require('quorlock/nestjs')
+  'filters.ts': async ({ addLockFilter }, { require, load }) => {
+    const { Catch, Module } = require('@nestjs/common')
+    const { APP_FILTER, NestFactory } = require('@nestjs/core')
     const { CardsController } = await load('./cards.controller.js')
-    class AppModule {}
-    const imports = [RedlockModule.forRoot({ nodes: nodes[0], ...PATIENT })]
-    require('@nestjs/common').Module({ imports, controllers: [CardsController] })(AppModule)
-    const app = await require('@nestjs/core').NestFactory.create(AppModule, { logger: false })
-    addFilters(app)
-    await app.listen(0, '127.0.0.1')
-    const url = await app.getUrl()
 
-    await app.get(RedlockService).close()
-    assert.equal((await fetch(`${url}/cards/1/redeem`, { method: 'POST' })).status, 503)
-    assert.equal(await (await fetch(`${url}/unknown`)).text(), 'Sorry')
-    await app.close()
+    class CatchAll {
+      catch(error, host) {
+        host.switchToHttp().getResponse().status(500).send(error.message)
+      }
+    }
+    Catch()(CatchAll)
+    class AppModule {}
+    const imports = [require('quorlock/nestjs').RedlockModule.forRoot({ nodes: 'redis://127.0.0.1:1', logger: false })]
+    const providers = [{ provide: APP_FILTER, useClass: CatchAll }]
+    Module({ imports, providers, controllers: [CardsController] })(AppModule)
+
+    const redeemInOutage = async (prepare) => {
+      const app = await NestFactory.create(AppModule, { logger: false })
+      prepare(app)
+      await app.listen(0, '127.0.0.1')
+      const response = await fetch(`${await app.getUrl()}/cards/1/redeem`, { method: 'POST' })
+      const outcome = { status: response.status, revealsKey: (await response.text()).includes('lock:card') }
+      await app.close()
+      return outcome
+    }
+
+    const reported = []
+    const withSample = (app) => addLockFilter(app, ({ code }) => reported.push(code))
+    assert.deepEqual(await redeemInOutage(() => {}), { status: 500, revealsKey: true })
+    assert.deepEqual(await redeemInOutage(withSample), { status: 503, revealsKey: false })
+    assert.deepEqual(reported, ['ERR_QUORUM_UNAVAILABLE'])
   },
 
   'app.module.ts': async ({ AppModule }, tools) => {
@@ -73,7 +88,7 @@ export default {
 
   'chat.controller.ts': async ({ ChatController }, tools) => {
     const { redlock, request } = await serve({ controllers: [ChatController] }, tools)
-    const events = await readAfterWait(redlock, 'lock:chat:7', () => request('chats/7', 'GET'))
+    const events = await readAfterWait(redlock, 'lock:chat:7', () => request('chats/07', 'GET'))
     assert.match(events, /data: Hello\n.*data: world\n/s)
   },
 
@@ -98,6 +113,6 @@ export default {
     UseInterceptors(LockCart)(Carts)
     Controller('carts')(Carts)
     const { redlock, request } = await serve({ controllers: [Carts] }, tools)
-    assert.equal(await readAfterWait(redlock, 'lock:cart:7', () => request('carts/7')), 'true')
+    assert.equal(await readAfterWait(redlock, 'lock:cart:7', () => request('carts/07')), 'true')
   },
 }
