@@ -100,6 +100,8 @@ const withTls = (files) => {
     ['the authority is an X509 CERTIFICATE', files.server, { ca: ca.replaceAll('CERT', 'X509 CERT') }, true],
     ['the authority is another one', files.server, { ca: readPem(files.otherCa) }, false],
     ['nobody knows the authority', files.server, {}, false],
+    ['nobody knows the authority, and ca is empty', files.server, { ca: '' }, false],
+    ['cert and key are empty', files.server, { ca, cert: '', key: '', passphrase: '' }, true],
     ['the authority has not expired', ofOld, { ca: readPem(old) }, true],
     ['the authority has expired', ofOld, { ca: readPem(expired) }, false],
     ['the certificate has expired', files.expired, { ca }, false],

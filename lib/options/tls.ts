@@ -116,7 +116,7 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
   if (rejectUnauthorized !== undefined) {
     config.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
   }
-  if (servername != null && servername !== '') {
+  if (isSet(servername)) {
     const host = validateNonEmptyString(`${name}.servername`, servername, 'be a host name')
     config.servername = normalizeHostName(`${name}.servername`, host)
   }
@@ -124,9 +124,9 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
     assertAcceptsAnyName(`${name}.checkServerIdentity`, checkServerIdentity)
     config.anyName = true
   }
-  if (ca != null) config.ca = parseCertificates(`${name}.ca`, ca)
-  if (cert != null) config.cert = parseCertificates(`${name}.cert`, cert)
-  if (key != null) config.key = parsePrivateKey(`${name}.key`, key, passphrase)
+  if (isSet(ca)) config.ca = parseCertificates(`${name}.ca`, ca)
+  if (isSet(cert)) config.cert = parseCertificates(`${name}.cert`, cert)
+  if (isSet(key)) config.key = parsePrivateKey(`${name}.key`, key, passphrase)
 
   if (config.cert !== undefined && config.key === undefined) {
     throw invalidArgValue(name, 'have a key when it has a cert', value)
@@ -135,6 +135,14 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
     throw invalidArgValue(name, 'have a cert when it has a key', value)
   }
   return config
+}
+
+/**
+ * As in Node.js, an empty string means "not set", because that is what an unused environment variable often holds. An
+ * empty array or Buffer is a list without certificates, which must not select the default ones.
+ */
+function isSet(value: unknown): boolean {
+  return value != null && value !== ''
 }
 
 /**

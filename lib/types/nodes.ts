@@ -146,7 +146,7 @@ export type RedisClient = {
 
 /**
  * The TLS settings of a node. Certificates and keys are in PEM format. Their line breaks may also be written as spaces
- * or as the two characters `\n`, as is common in `.env` files.
+ * or as the two characters `\n`, as is common in `.env` files. As in Node.js, an empty string counts as not set.
  */
 export interface TlsOptions {
   /**
