@@ -47,8 +47,9 @@ export interface Lock extends AsyncDisposable {
 
   /**
    * Aborts when the lock ends: with a {@link LockLostError} if it is lost, even if no node responds, and with an
-   * `AbortError` once it is released or transferred. Pass it to all work that depends on the lock, and finish that work
-   * before the release. For example, read the body of a response that you have fetched with it inside the callback.
+   * `AbortError` once it is released or transferred. Pass it to calls that return a promise, and await them before the
+   * release. For example, read the body of a response that you have fetched with it inside the callback. A stream or a
+   * child process that gets the signal needs an `'error'` listener, or the abort at the release can end your process.
    *
    * `lock.signal.aborted` and `throwIfAborted()` are as accurate as `isHeld`. If you keep the signal in a variable,
    * however, its `aborted` property only catches up with a blocked event loop on the loop's next turn. The same goes
