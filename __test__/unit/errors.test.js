@@ -74,19 +74,17 @@ test('decodeVotes() marks a refusal with shared: true if the lock on that node i
   assert.deepEqual(sharing[2], { node: 'n2', vote: 'refused', holder: '9'.repeat(32), shared: true })
 })
 
-const NESTED = 'Locks are not reentrant, so check that this call is not nested in the holder'
-
 test('the error for a key under a shared lock names the processes that share it', () => {
   const text = (isOwn) => errors.contendedError('k', { attempts: 1, votes: sharing, isOwn }, 3).message
   const by = 'could not lock "k": shared by orders@pod-7f9c:17 on 3 of 3 nodes after 1 attempt'
   const votes = ' (n0 refused; n1 refused, shared by stock@pod-2a11:9; n2 refused, shared by 99999999)'
   assert.equal(text(), by + votes)
-  assert.equal(text(true), `${by}. This process is one of the holders. ${NESTED}${votes}`)
+  assert.equal(text(true), `${by}. This process is one of the holders${votes}`)
 })
 
 const inMemory = decodeVotes([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'])
-const heldInMemory = (advice, holder = 'another caller') =>
-  `could not lock "k": held by ${holder} on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
+const heldInMemory = (advice) =>
+  `could not lock "k": held by another caller on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
 
 const restarted = decodeVotes(
   [0, 1].map((node) => ({ node, vote: 2, code: 'QUARANTINED', message: 'restarted' })),
@@ -119,9 +117,9 @@ for (const [title, error, text] of [
     ),
   ],
   [
-    'the error for an in-memory lock that this process holds warns about nested calls',
+    'the error for an in-memory lock that this process holds gives no advice',
     contended(inMemory, '', true),
-    heldInMemory(NESTED, 'this process'),
+    'could not lock "k": held by this process on 1 of 3 nodes after 1 attempt (memory refused, held by eeeeeeee)',
   ],
   [
     'the error for a single unavailable node names its address and the cause',

@@ -14,7 +14,14 @@ import {
   unavailableError,
   undecidedError,
 } from '../errors/messages'
-import { countLiveNodes, countVotes, decodeLocalHolder, decodeVotes, findMajorityHolder } from '../errors/votes'
+import {
+  countLiveNodes,
+  countVotes,
+  decodeLocalHolder,
+  decodeVotes,
+  findMajorityHolder,
+  formatFault,
+} from '../errors/votes'
 import type { ReleaseOutcome } from '../lock/lease'
 import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
@@ -191,7 +198,7 @@ export function decodeStats(detail: binding.StatsDetail, { names, settings }: Cl
 
 function decodeNodeStats({ state, code, message, p50, p99 }: binding.NodeDetail, name: string): NodeStats {
   const stats: NodeStats = { name, state: state as NodeStats['state'], rtt: { p50, p99 } }
-  if (code != null || message != null) stats.error = [code, message].filter(Boolean).join(' ')
+  if (code != null || message != null) stats.error = formatFault({ code, message })
   return stats
 }
 

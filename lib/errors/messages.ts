@@ -112,10 +112,7 @@ export function contendedError(
   else if (behind === 'waiter') problem = 'earlier calls of this process were still waiting for it'
   else problem = 'the lock was not granted in time'
 
-  let hint: string
-  if (holdsData) hint = FOREIGN_VALUE_HINT
-  else if (behind === 'writer') hint = NESTED_READER_HINT
-  else hint = getHolderHint(holder, isOwn, memoryName)
+  let hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
   if (hasYoungVoters && refusals <= nodeCount / 2) hint = YOUNG_VOTERS_HINT + hint
 
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
@@ -157,19 +154,13 @@ const UNKNOWN_HOLDER = 'another caller'
 
 const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
 
-const NESTED_READER_HINT = '. That writer waits for earlier readers, so check that this call is not nested in one'
-
 /** Tests that each create their own Redlock on plain `'memory'` share their locks by mistake. */
 const UNNAMED_MEMORY_HINT =
   ". All instances on 'memory' in this process share their locks. To isolate tests, use 'memory:<unique name>' or a TestRedlock"
 
 function getHolderHint(holder: Holder | undefined, isOwn: boolean | undefined, memoryName: string | undefined): string {
   if (holder === undefined) return ''
-
-  if (isOwn) {
-    const who = holder.shared ? '. This process is one of the holders' : ''
-    return `${who}. Locks are not reentrant, so check that this call is not nested in the holder`
-  }
+  if (isOwn) return holder.shared ? '. This process is one of the holders' : ''
 
   return memoryName === '' ? UNNAMED_MEMORY_HINT : ''
 }

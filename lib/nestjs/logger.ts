@@ -44,7 +44,11 @@ export function createLog(name: string, logger: LoggerService | false = Logger):
  */
 export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void {
   redlock.on('nodeUp', ({ node }) => log(`node ${node} is up`))
-  redlock.on('nodeDown', ({ node, state, error }) => warn(`node ${node} is ${state}: ${formatFault(error ?? {})}`))
+  redlock.on('nodeDown', ({ node, state, error }) => {
+    // The code of a quarantine would only repeat the state.
+    const reason = state === 'quarantined' ? error?.message : formatFault(error ?? {})
+    return warn(`node ${node} is ${state}: ${reason}`)
+  })
 
   redlock.on('degraded', ({ degraded, cause }) => {
     if (!degraded) return log('a quorum of nodes votes again')

@@ -69,14 +69,14 @@ module.exports = (backend) => {
     })
   }
 
-  test('a nested withLock() for the same key times out with an error that says locks are not reentrant', async (t) => {
+  test('a nested withLock() for the same key times out with an error that names this process as the holder', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const [a, b] = [uniqueKey('{nested}'), uniqueKey('{nested}')]
     await redlock.withLock([a, b], 5000, async (lock) => {
       const again = redlock.withLock(a, 5000, assert.fail, { wait: 100 })
       await assert.rejects(again, (error) => {
         assert.ok(error instanceof LockContendedError, String(error))
-        assert.match(error.message, /: held by (\S+ \(this process\)|this process) .*\. Locks are not reentrant/)
+        assert.match(error.message, /: held by (\S+ \(this process\)|this process) /)
         return true
       })
       assert.equal(await redlock.tryAcquire([uniqueKey('{nested}'), b], 20_000), null)

@@ -49,6 +49,19 @@ test('RedlockModule logs one line whenever a Redis server goes down or comes up,
   await waitFor(() => logger.lines.some((line) => line === 'warn [Redlock] lost the lock "lock:lost": gone'))
 })
 
+test('the log says only once in its line that a restarted server is quarantined', async (t) => {
+  const nodes = await servers(t)
+  const logger = new Recorder()
+  const module = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), ...PATIENT, logger })
+  await start(t, { imports: [module] })
+  await waitFor(() => logger.lines.filter((line) => line.endsWith(' is up')).length >= 3, { what: 'all nodes are up' })
+
+  await nodes[0]?.restart()
+  const findLine = () => logger.lines.find((line) => line.includes('is quarantined'))
+  await waitFor(findLine)
+  assert.equal(findLine()?.match(/quarantine/gi)?.length, 1, findLine())
+})
+
 test('with logging off, a process warning reports a lock that is lost after its @WithLock method with throwIfLost and deferRelease has returned', async (t) => {
   // The warning appears only once for each copy of the package.
   const quorlock = anotherCopy<typeof import('quorlock/nestjs')>('quorlock/nestjs')

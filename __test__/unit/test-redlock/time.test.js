@@ -125,7 +125,7 @@ test('the error of a timed-out call says how long it waited, and that this proce
   const lock = await redlock.acquire('key', 60_000)
   const refused = redlock.acquire('key', 1000, { wait: 2000 }).catch(({ message }) => message)
   await redlock.advance(2000)
-  assert.match(await refused, /: held by this process after 1 attempt in 2\.0 s\. Locks are not reentrant, [^(]*$/)
+  assert.match(await refused, /: held by this process after 1 attempt in 2\.0 s$/)
   await lock.release()
 })
 

@@ -212,7 +212,7 @@ impl NodeError {
         let seconds = remaining.as_nanos().div_ceil(1_000_000_000);
         let cause = if has_changed { "it has restarted or been replaced" } else { "it may have restarted" };
 
-        let message = format!("{cause}, and may lack locks that others hold, so it is quarantined for {seconds} s");
+        let message = format!("{cause}, so for another {seconds} s it may lack locks that others hold");
         Self::new(NodeErrorKind::Quarantined, message)
     }
 
