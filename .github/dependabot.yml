@@ -43,6 +43,7 @@ updates:
       - /testbed/packages/nest-11
       - /testbed/packages/nest-12
       - /testbed/packages/tools
+      - /testbed/packages/vendure
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     groups:

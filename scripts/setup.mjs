@@ -21,6 +21,9 @@ import {
 import { buildService } from './support/services.mjs'
 import { workspaces } from './support/workspaces.mjs'
 
+/** Only the documentation site and a nightly test need these, so they are not part of everything. */
+const rarelyNeeded = ['docs', 'testbed/packages/vendure']
+
 const parts = {
   rust: [ensureRust, ensureCompiler],
   linters: [ensureRust, ensureCompiler, ensureRustLints, ensurePackages, ensureDist],
@@ -32,7 +35,8 @@ const parts = {
   postgres: [ensurePostgres, ensurePgbouncer],
   mariadb: [ensureMariadb],
   peers: [() => ensurePackages('testbed/packages')],
-  packages: workspaces.filter((folder) => folder !== 'docs').map((folder) => () => ensurePackages(folder)),
+  packages: workspaces.filter((folder) => !rarelyNeeded.includes(folder)).map((folder) => () => ensurePackages(folder)),
+  vendure: [() => ensurePackages('testbed/packages/vendure')],
   'flash-sale': [ensureAddon, ensureRedis, ensurePostgres, () => buildService('examples/flash-sale')],
   game: [ensureAddon, ensureRedis, ensurePostgres, () => buildService('examples/game')],
 }

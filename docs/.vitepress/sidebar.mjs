@@ -43,6 +43,7 @@ export const sidebar = [
     crontab: 'Crontab jobs',
     sessions: 'Sessions',
     prisma: 'Prisma',
+    vendure: 'Vendure',
   }),
   section('Operations', '/operations', {
     connecting: 'Connecting to Redis',

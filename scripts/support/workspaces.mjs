@@ -8,6 +8,7 @@ export const workspaces = [
   'testbed/packages/nest-11',
   'testbed/packages/nest-12',
   'testbed/packages/tools',
+  'testbed/packages/vendure',
   'docs',
   'examples/flash-sale',
   'examples/game',
