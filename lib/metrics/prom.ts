@@ -54,7 +54,7 @@ const metricsByRegistry = new WeakMap<Registry, RegistryMetrics>()
  *
  * An error while recording does not affect your locks. The first one causes a process warning (`QUORLOCK_METRICS`).
  *
- * @throws {TypeError} if an option is invalid
+ * @throws {TypeError} if an option is invalid, or prom-client is older than 13.2
  * @throws {Error} with the code `ERR_QUORLOCK_OBSERVED` if the registry already observes this instance or another one
  * with the same name, or if it has an unrelated metric with the name of one of ours
  * @throws {Error} with the code `MODULE_NOT_FOUND` if you pass no `client` and prom-client is not installed
@@ -102,6 +102,8 @@ function resolveClient(client: PromClient = requireOptional('prom-client')): Cli
   if (!classNames.every((name) => typeof client?.[name] === 'function')) {
     throw invalidArgType('client', 'be what prom-client exports', client)
   }
+  if (!('zero' in (client as Client).Histogram.prototype))
+    throw new TypeError('quorlock/metrics needs prom-client 13.2 or later')
   return client as Client
 }
 

@@ -4,6 +4,7 @@
 // hand.
 
 import { randomUUID } from 'node:crypto'
+import * as nest from '@nestjs/common'
 import {
   type BeforeApplicationShutdown,
   type DynamicModule,
@@ -60,6 +61,9 @@ import {
   getRedlockToken,
   validateInstanceName,
 } from './tokens'
+
+// Nest does not export its version, but version 10 has moved `CacheModule` to a package of its own.
+if ('CacheModule' in nest) throw new Error('quorlock/nestjs needs NestJS 10 or later')
 
 const EXPECTED_OPTIONS = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
 const EXPECTED_ASYNC_OPTIONS = 'be an object with useFactory, useClass or useExisting'

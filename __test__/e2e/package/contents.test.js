@@ -91,6 +91,7 @@ describe('the packed package', () => {
     )
     const manifest = JSON.parse(fs.readFileSync(path.join(folder, 'node_modules/quorlock/package.json'), 'utf8'))
     assert.equal(manifest.dependencies, undefined)
+    assert.equal(manifest.peerDependencies, undefined, 'npm fetches even optional peers, and enforces their ranges')
     assert.equal(manifest.os ?? manifest.cpu ?? manifest.libc, undefined)
     const lock = JSON.parse(fs.readFileSync(path.join(folder, 'package-lock.json'), 'utf8'))
     assert.equal(lock.packages['node_modules/quorlock'].hasInstallScript, undefined)

@@ -1,14 +1,14 @@
 'use strict'
 
-// An entry point loads optional peer dependencies only if it needs them. The test project has prom-client and Nest 12,
+// An entry point loads optional packages only if it needs them. The test project has prom-client and Nest 12,
 // which consists of ES modules.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
-const { node } = require('./packed')
-const { consumerOf } = require('../../nestjs/consumer')
+const { node, root } = require('./packed')
+const { consumerOf, projectOf } = require('../../nestjs/consumer')
 
 let folder
 
@@ -81,6 +81,28 @@ for (const subpath of Object.keys(require('../../../package.json').exports).filt
     // Without this marker, compilers turn `import * as` into a read-only copy, and a default import into the module.
     assert.equal(isEsModule, true)
     assert.deepEqual(readOnly, [])
+  })
+}
+
+for (const [name, alias, code, message] of [
+  ['@nestjs/common', 'nest-common-9', "require('quorlock/nestjs')", /needs NestJS 10 or later/],
+  ['@nestjs/terminus', 'terminus-10', "require('quorlock/nestjs/terminus')", /needs @nestjs\/terminus 11 or later/],
+  [
+    'prom-client',
+    'prom-client-13',
+    "require('quorlock/metrics').observeWithProm({ redlock })",
+    /needs prom-client 13\.2 or later/,
+  ],
+]) {
+  test(`beside a version of ${name} that is too old, only the entry that needs it fails, and names the version`, () => {
+    const project = projectOf(10)
+    const link = path.join(project, 'node_modules', name)
+    fs.unlinkSync(link)
+    fs.symlinkSync(path.join(root, 'testbed/packages/nest-10/node_modules', alias), link, 'junction')
+
+    const start = "const redlock = new (require('quorlock').Redlock)({ nodes: 'memory' })"
+    node(project, '-e', start)
+    assert.throws(() => node(project, '-e', `${start}; ${code}`), message)
   })
 }
 

@@ -13,6 +13,10 @@ import type { Inspection, NodeStats, Stats } from '../../types'
 import { finishing } from '../discovery'
 import { getRedlockToken } from '../tokens'
 
+if (HealthIndicatorService === undefined) {
+  throw new Error('quorlock/nestjs/terminus needs @nestjs/terminus 11 or later')
+}
+
 /** The options of {@link RedlockHealthIndicator.isHealthy}. */
 export interface RedlockHealthOptions {
   /**
