@@ -25,13 +25,10 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  * this type argument against the instance.
  *
  * @example
+ * In a method with `@WithLock`:
  * ```ts
- * class FeedService {
- *   @WithLock('lock:feed', { ttl: 5000 })
- *   async refresh() {
- *     await fetch('https://example.com/feed', { signal: currentLock()?.signal ?? null })
- *   }
- * }
+ * currentLock()?.signal.throwIfAborted()
+ * await warehouse.reserve(item)
  * ```
  */
 export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined

@@ -51,9 +51,8 @@ const elections = new WeakMap<object, Election>()
  * @param key The lock that the leader holds.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
  * @example
+ * Write `@LeaderElection('lock:outbox', { ttl: 10_000 })` above this provider:
  * ```ts
- * @Injectable()
- * @LeaderElection('lock:outbox', { ttl: 10_000 })
  * export class OutboxRelay implements LeadershipHooks {
  *   constructor(private readonly consumer: OutboxConsumer) {}
  *

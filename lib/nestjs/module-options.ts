@@ -108,7 +108,6 @@ export interface RedlockOptionsFactory {
    *
    * @example
    * ```ts
-   * @Injectable()
    * export class LockConfig implements RedlockOptionsFactory {
    *   createRedlockOptions(name: string) {
    *     return { nodes: 'redis://localhost:6379', keyPrefix: `${name}:` }

@@ -63,14 +63,10 @@ export interface OncePerTickOptions {
  * @param key What to lock, or a function that computes it from the method's arguments and `this`.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
  * @example
+ * Write `@Cron('0 0 3 * * *')` and `@OncePerTick('lock:cron:nightly-report')` above this method:
  * ```ts
- * @Injectable()
- * export class ReportsService {
- *   @Cron('0 0 3 * * *')
- *   @OncePerTick('lock:cron:nightly-report', { ttl: 5000 })
- *   async nightlyReport() {
- *     await sendReport()
- *   }
+ * async nightlyReport() {
+ *   await sendReport()
  * }
  * ```
  */

@@ -74,7 +74,6 @@ export class RedlockExceptionFilter {
    * @throws {Error} For GraphQL, the error that the client receives.
    * @example
    * ```ts
-   * @Catch(LockContendedError)
    * export class CountingFilter extends RedlockExceptionFilter {
    *   count = 0
    *

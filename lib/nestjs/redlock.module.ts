@@ -93,11 +93,9 @@ interface ModuleSettings {
  * has to close after this module. docs/nestjs/shutdown.md shows how.
  *
  * @example
+ * Add this to the `imports` of your `AppModule`:
  * ```ts
- * @Module({
- *   imports: [RedlockModule.forRoot({ nodes: ['redis://r1:6379', 'redis://r2:6379', 'redis://r3:6379'] })],
- * })
- * export class AppModule {}
+ * RedlockModule.forRoot({ nodes: ['redis://r1:6379', 'redis://r2:6379', 'redis://r3:6379'] })
  * ```
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: Nest identifies a module by its class
@@ -107,8 +105,7 @@ export class RedlockModule {
    *
    * @example
    * ```ts
-   * @Module({ imports: [RedlockModule.forRoot()] })
-   * export class AppModule {}
+   * RedlockModule.forRoot()
    * ```
    */
   static forRoot(): DynamicModule
@@ -119,8 +116,7 @@ export class RedlockModule {
    * creates it.
    * @example
    * ```ts
-   * @Module({ imports: [RedlockModule.forRoot({ shutdownTimeout: 10_000 })] })
-   * export class AppModule {}
+   * RedlockModule.forRoot({ shutdownTimeout: 10_000 })
    * ```
    */
   static forRoot(options: ModuleOptions & Omit<RedlockOptions, 'nodes'> & RegistrationOptions & NoNodes): DynamicModule
@@ -131,8 +127,7 @@ export class RedlockModule {
    * creates it.
    * @example
    * ```ts
-   * @Module({ imports: [RedlockModule.forRoot({ name: 'reports', nodes: 'redis://localhost:6379' })] })
-   * export class AppModule {}
+   * RedlockModule.forRoot({ nodes: 'redis://localhost:6379' })
    * ```
    */
   static forRoot(options: ModuleOptions & RedlockOptions & RegistrationOptions): DynamicModule
@@ -153,16 +148,11 @@ export class RedlockModule {
    * @throws {TypeError | RangeError} Unless exactly one of `useFactory`, `useClass` and `useExisting` is given.
    * @example
    * ```ts
-   * @Module({
-   *   imports: [
-   *     RedlockModule.forRootAsync({
-   *       imports: [ConfigModule],
-   *       inject: [ConfigService],
-   *       useFactory: (config: ConfigService) => ({ nodes: config.getOrThrow<string>('LOCKS') }),
-   *     }),
-   *   ],
+   * RedlockModule.forRootAsync({
+   *   imports: [ConfigModule],
+   *   inject: [ConfigService],
+   *   useFactory: (config: ConfigService) => ({ nodes: config.getOrThrow<string>('LOCKS') }),
    * })
-   * export class AppModule {}
    * ```
    */
   static forRootAsync(options: RedlockModuleAsyncOptions): DynamicModule {

@@ -23,11 +23,9 @@ const LISTED_AS_PROVIDER_MESSAGE =
  * holds, the log says so after a second (`QUORLOCK_REENTRANT`), and the call's error has `reentrant: true`.
  *
  * @example
+ * In a provider or a controller:
  * ```ts
- * @Injectable()
- * export class OrdersService {
- *   constructor(private readonly redlock: RedlockService) {}
- * }
+ * constructor(private readonly redlock: RedlockService) {}
  * ```
  */
 export class RedlockService<out Fencing extends boolean = boolean> extends Redlock<Fencing> {
@@ -61,11 +59,9 @@ export class FallbackService extends FallbackLock<boolean> {
  *
  * @param name The name that was passed to `RedlockModule`, or `'default'` if you omit it.
  * @example
+ * In a provider or a controller:
  * ```ts
- * @Injectable()
- * export class ReportsService {
- *   constructor(@InjectRedlock('reports') private readonly redlock: Redlock) {}
- * }
+ * constructor(@InjectRedlock('reports') private readonly redlock: Redlock) {}
  * ```
  */
 export function InjectRedlock(name?: string): PropertyDecorator & ParameterDecorator {

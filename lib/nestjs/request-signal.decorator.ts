@@ -20,15 +20,10 @@ interface NodeResponse {
  * works only for HTTP.
  *
  * @example
+ * In a controller:
  * ```ts
- * @Controller('orders')
- * export class OrdersController {
- *   constructor(private readonly redlock: RedlockService) {}
- *
- *   @Post()
- *   place(@RequestSignal() signal: AbortSignal) {
- *     return this.redlock.withLock('lock:orders', 5000, placeOrder, { signal })
- *   }
+ * place(@RequestSignal() signal: AbortSignal) {
+ *   return this.redlock.withLock('lock:orders', 5000, placeOrder, { signal })
  * }
  * ```
  */

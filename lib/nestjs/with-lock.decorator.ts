@@ -62,13 +62,10 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid, or if a decorator
  * below this one adds an interceptor.
  * @example
+ * Write ``@WithLock((productId: number) => `lock:product:${productId}`, { ttl: 5000 })`` above this method:
  * ```ts
- * @Injectable()
- * export class OrdersService {
- *   @WithLock((order: OrderDto) => `lock:product:${order.productId}`, { ttl: 5000 })
- *   async place(order: OrderDto) {
- *     await reserveStock(order)
- *   }
+ * async place(productId: number) {
+ *   await this.dataSource.transaction((manager) => sell(manager, productId))
  * }
  * ```
  */
@@ -102,13 +99,10 @@ export const isLockingEnabled = (): boolean => WithLock.enabled
  * @param key What to lock, or a function that computes it from the method's arguments and `this`.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
  * @example
+ * Write `@TryWithLock('lock:catalog:rebuild', { ttl: 5000 })` above this method:
  * ```ts
- * @Injectable()
- * export class CatalogService {
- *   @TryWithLock('lock:catalog:rebuild', { ttl: 5000 })
- *   async rebuild(): Promise<number | undefined> {
- *     return await indexAllProducts()
- *   }
+ * async rebuild(): Promise<number | undefined> {
+ *   return await indexAllProducts()
  * }
  * ```
  */

@@ -50,6 +50,15 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
       )
     })
 
+    // TypeScript takes a decorator for the next tag, even within a code fence, unless it follows a backtick or bracket.
+    test(`an editor shows every example in the typings of ${path.posix.join('quorlock', entry)} to its end`, () => {
+      const examples = listExamples(ts.createSourceFile('index.d.ts', read(), ts.ScriptTarget.Latest, true))
+      assert.deepEqual(
+        examples.filter((text) => !/^```ts\n.+\n```$/ms.test(text)),
+        [],
+      )
+    })
+
     test(`the typings of ${path.posix.join('quorlock', entry)} import no optional package that the entry point does not need`, () => {
       const imported = ts.preProcessFile(read()).importedFiles.map(({ fileName }) => fileName)
       const isNeeded = (name) =>
@@ -62,6 +71,16 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
       )
     })
   })
+}
+
+/** The texts of the tags `@example` in a node and its descendants, as an editor gets them. */
+function listExamples(node) {
+  const tags = (node.jsDoc ?? []).flatMap((comment) => comment.tags ?? [])
+  const examples = tags
+    .filter(({ tagName }) => tagName.text === 'example')
+    .map(({ comment }) => ts.getTextOfJSDocComment(comment) ?? '')
+  node.forEachChild((child) => void examples.push(...listExamples(child)))
+  return examples
 }
 
 /** The interfaces whose methods users call. The methods of the others are for users to implement. */

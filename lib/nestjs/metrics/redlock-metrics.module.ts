@@ -84,14 +84,9 @@ const OPTION_NAMES: readonly (keyof RedlockMetricsOptions)[] = [
  * registry or meter, only the one that started last records metrics.
  *
  * @example
+ * Add this to the `imports` of your `AppModule`, beside `RedlockModule`:
  * ```ts
- * @Module({
- *   imports: [
- *     RedlockModule.forRoot({ nodes: 'redis://localhost:6379' }),
- *     RedlockMetricsModule.forRoot({ keyClass: (key) => String(key).split(':')[0] ?? 'other' }),
- *   ],
- * })
- * export class AppModule {}
+ * RedlockMetricsModule.forRoot({ keyClass: (key) => String(key).split(':')[0] ?? 'other' })
  * ```
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: Nest identifies a module by its class

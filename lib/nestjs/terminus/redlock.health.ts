@@ -55,9 +55,10 @@ const PROBE_KEY = 'quorlock-health'
  * imports `TerminusModule`.
  *
  * @example
+ * In the decorator of that module:
  * ```ts
- * @Module({ imports: [TerminusModule], providers: [RedlockHealthIndicator], controllers: [HealthController] })
- * export class HealthModule {}
+ * imports: [TerminusModule],
+ * providers: [RedlockHealthIndicator],
  * ```
  */
 export class RedlockHealthIndicator {
@@ -88,19 +89,10 @@ export class RedlockHealthIndicator {
    * @throws {Error} from Nest, if the application has no instance with the given `name`
    *
    * @example
+   * In a controller into which you have injected `HealthCheckService` and this indicator:
    * ```ts
-   * @Controller('health')
-   * export class HealthController {
-   *   constructor(
-   *     private readonly health: HealthCheckService,
-   *     private readonly redlock: RedlockHealthIndicator,
-   *   ) {}
-   *
-   *   @Get()
-   *   @HealthCheck()
-   *   check() {
-   *     return this.health.check([() => this.redlock.isHealthy('redlock')])
-   *   }
+   * check() {
+   *   return this.health.check([() => this.indicator.isHealthy('redlock')])
    * }
    * ```
    */
