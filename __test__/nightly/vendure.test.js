@@ -30,7 +30,7 @@ const SLOW_COMMIT = `
 class Shop {
   /** The running processes, each with its `port` and `child`. */
   processes = []
-  /** The payments that a process has refused at its shutdown, and that were sent again to another. */
+  /** The payments that a process has refused at its shutdown, and that were sent again, as the page advises. */
   retries = 0
 
   static async open(t, plugin) {

@@ -168,6 +168,6 @@ test('the error for a lock that this process holds adds “(this process)” onc
   const votes = [{ node: 'n0', vote: 'refused', holder: 'f'.repeat(32), heldBy: 'orders@pod-7f9c:17' }]
   assert.equal(
     contended(votes, undefined, true).message,
-    `could not lock "k": held by orders@pod-7f9c:17 (this process) on 1 of 3 nodes after 1 attempt. ${NESTED} (n0 refused)`,
+    `could not lock "k": held by orders@pod-7f9c:17 (this process) on 1 of 3 nodes after 1 attempt (n0 refused)`,
   )
 })

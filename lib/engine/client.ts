@@ -7,13 +7,13 @@
 import type * as binding from '../../src/binding/binding'
 import { AcquireFlag, Field, type LossCode, RecordKind, type ReleaseCode } from '../../src/binding/binding'
 import { rejectWithAsyncStack } from '../errors/classes'
-import { closedError, panicError, resetError, startupError, wrongTicketError } from '../errors/messages'
+import { closedError, panicError, resetError, startupError, waitLimitError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
-import { WaitLimit } from '../lock/wait-limit'
+import { limitWait } from '../lock/wait-limit'
 import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import { type Clock, now, sleep } from '../runtime/clock'
@@ -113,7 +113,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   readonly #running = new RunningLeases()
 
   /** Null until the application begins to shut down. */
-  #waitLimit: WaitLimit | null = null
+  #waitLimitMs: number | null = null
   /** Whether the client has been drained, so that it grants no more locks. */
   #isDraining = false
   /** Whether the client has disconnected. */
@@ -267,10 +267,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
     this.#calls[slot] = call
     const signal = request?.signal
-    if (signal) listenForAbort(signal, call, () => this.#rejectCall(slot, call, getAbortReason(signal)))
+    if (signal) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
     this.#expectCompletion()
     call.startedAt = this.#burstStartedAt
-    if (this.#waitLimit !== null) this.#limitWait(slot, call)
+    if (this.#waitLimitMs !== null) this.#limitWait(slot, call, this.#waitLimitMs)
     return promise
   }
 
@@ -281,7 +281,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   ): void {
     this.#calls.forEach((call, slot) => {
       if (call === undefined || call.abandoned || isExempt?.(call)) return
-      this.#rejectCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
+      this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
     })
   }
 
@@ -294,24 +294,17 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#running.some((lease) => lease.isTransferred && lease.key === key)
   }
 
-  /**
-   * Cancels a call, which the caller must then settle. The engine releases whatever the nodes have granted to it, and
-   * frees the slot. Returns false if the call has ended already.
-   */
-  #abandonCall(slot: number, call: Call): boolean {
-    if (this.#calls[slot] !== call || call.abandoned) return false
+  /** Rejects a call at once. The engine then releases whatever the nodes have granted to it, and frees the slot. */
+  #abandonCall(slot: number, call: Call, reason: unknown): void {
+    if (call.abandoned) return
     call.abandoned = true
     stopListeningForAbort(call)
+    call.reject(reason)
 
     this.#nativeClient.cancel(slot)
     // A query holds nothing on the nodes, so close() need not wait for its completion.
     if (isQuery(call)) this.#completionArrived()
     this.#scheduleFlush()
-    return true
-  }
-
-  #rejectCall(slot: number, call: Call, reason: unknown): void {
-    if (this.#abandonCall(slot, call)) call.reject(reason)
   }
 
   /**
@@ -575,16 +568,19 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   limitWaits(limitMs: number): void {
-    this.#waitLimit = new WaitLimit(this, this.settings, limitMs)
-    for (const [slot, call] of this.#calls.entries()) this.#limitWait(slot, call)
+    this.#waitLimitMs = limitMs
+    for (const [slot, call] of this.#calls.entries()) {
+      if (call !== undefined) this.#limitWait(slot, call, limitMs)
+    }
   }
 
-  #limitWait(slot: number, call: Call | undefined): void {
-    if (!call?.request) return
-
-    this.#waitLimit?.watch(call.request, (makeLastAttempt) => {
-      if (this.#abandonCall(slot, call)) call.resolve(makeLastAttempt())
-    })
+  #limitWait(slot: number, call: Call, limitMs: number): void {
+    const waitingCall = {
+      hasEnded: () => this.#calls[slot] !== call,
+      isBlocked: () => this.#nativeClient.isBlocked(slot),
+      reject: () => this.#abandonCall(slot, call, waitLimitError(call.key)),
+    }
+    limitWait(waitingCall, limitMs)
   }
 
   drain(): void {

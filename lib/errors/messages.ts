@@ -416,7 +416,7 @@ export function closedError(operation: string, key?: LockKey): RedlockClosedErro
   return createClosedError(operation, key, 'this Redlock is closed or shutting down')
 }
 
-export function waitLimitError(key: LockKey): RedlockClosedError {
+export function waitLimitError(key: LockKey | undefined): RedlockClosedError {
   return createClosedError('lock', key, 'the application is shutting down, and the call has waited for shutdownTimeout')
 }
 

@@ -11,7 +11,6 @@ import type { Emitter } from '../events/emitter'
 import { LockHandle } from '../lock/handle'
 import { PendingCalls } from '../lock/pending-calls'
 import type { Grant, LockCallback, LockSource } from '../lock/source'
-import { WaitLimit } from '../lock/wait-limit'
 import { hasCallback, type LockRequest, type Settings } from '../options/options'
 import { BaseRedlock } from '../redlock'
 import { BEGIN_SHUTDOWN, DRAIN } from '../runtime/symbols'
@@ -56,7 +55,10 @@ export class ProviderSource implements LockSource {
   async acquire(request: LockRequest): Promise<Grant> {
     if (this.isDraining) throw closedError('lock', request.key)
 
-    return await this.#pending.run(request, async (signal, detach) => {
+    return await this.#pending.run(request, async (progress) => {
+      const { signal, detach } = progress
+      // Our own providers limit their waits themselves. Another one does not say what it is waiting for.
+      progress.isBlocked = this.#provider[BEGIN_SHUTDOWN] === undefined
       const grant = await this.#ask(request, signal)
 
       // If the call has been cancelled in the meantime, nobody will receive the lock.
@@ -67,8 +69,8 @@ export class ProviderSource implements LockSource {
   }
 
   limitWaits(limitMs: number): void {
-    if (this.#provider[BEGIN_SHUTDOWN]) this.#provider[BEGIN_SHUTDOWN](limitMs)
-    else this.#pending.limitWaits(new WaitLimit(this, this.#settings, limitMs))
+    this.#provider[BEGIN_SHUTDOWN]?.(limitMs)
+    this.#pending.limitWaits(limitMs)
   }
 
   drain(): void {

@@ -1,18 +1,24 @@
 // Tracks the calls that are waiting for something outside the native engine, which therefore cannot cancel them.
 
-import type { LockRequest } from '../options/options'
+import { waitLimitError } from '../errors/messages'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
-import type { Grant } from './source'
-import type { WaitLimit } from './wait-limit'
+import { limitWait } from './wait-limit'
+
+/** How the work behind a call learns of its cancellation, and reports on its progress. */
+export interface CallProgress {
+  /** Aborts when the call is cancelled. */
+  readonly signal: AbortSignal
+  /** Whether another holder is known to be in the call's way. */
+  isBlocked: boolean
+  /** Makes the call impossible to cancel, typically because it has got its lock. */
+  detach(): void
+}
 
 interface PendingCall {
-  readonly request: LockRequest
-  /** Stops the work behind the call. */
-  readonly controller: AbortController
-  readonly work: Promise<Grant>
-  readonly resolve: (result: Grant | Promise<Grant>) => void
-  readonly reject: (reason: unknown) => void
+  readonly key: LockKey
+  readonly progress: CallProgress
+  cancel(reason: unknown): void
   /** Managed by `listenForAbort`. */
   signal: AbortSignalLike | null
 }
@@ -24,65 +30,57 @@ interface PendingCall {
  */
 export class PendingCalls {
   readonly #calls = new Set<PendingCall>()
-  #waitLimit: WaitLimit | null = null
+  #waitLimitMs: number | null = null
 
   get count(): number {
     return this.#calls.size
   }
 
-  /**
-   * Settles as the work does, unless the call is cancelled first.
-   *
-   * The work receives a signal that aborts on cancellation, and a function `detach`, which it calls when it has got its
-   * lock. From then on, the call can no longer be cancelled.
-   */
-  run(request: LockRequest, startWork: (signal: AbortSignal, detach: () => void) => Promise<Grant>): Promise<Grant> {
-    const { signal } = request
+  /** Runs `work`, and settles as it does, unless the call is cancelled first. */
+  run<T>(
+    { key, signal }: { readonly key: LockKey; readonly signal: AbortSignalLike | null },
+    work: (progress: CallProgress) => Promise<T>,
+  ): Promise<T> {
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
 
     return new Promise((resolve, reject) => {
       const controller = new AbortController()
-      const detach = () => this.#detach(call)
-      const work = startWork(controller.signal, detach)
-      const call: PendingCall = { request, controller, work, resolve, reject, signal: null }
+      const detach = () => {
+        stopListeningForAbort(call)
+        this.#calls.delete(call)
+      }
+      const cancel = (reason: unknown) => {
+        detach()
+        reject(reason)
+        controller.abort(reason)
+      }
+      const progress = { signal: controller.signal, isBlocked: false, detach }
+      const call: PendingCall = { key, progress, cancel, signal: null }
 
-      if (signal !== null) listenForAbort(signal, call, () => this.#reject(call, getAbortReason(signal)))
+      if (signal !== null) listenForAbort(signal, call, () => cancel(getAbortReason(signal)))
       this.#calls.add(call)
-      this.#limitWait(call)
+      if (this.#waitLimitMs !== null) this.#limitWait(call, this.#waitLimitMs)
 
-      work.then(resolve, reject).finally(detach)
+      work(progress).then(resolve, reject).finally(detach)
     })
   }
 
-  limitWaits(limit: WaitLimit): void {
-    this.#waitLimit = limit
-    for (const call of this.#calls) this.#limitWait(call)
+  limitWaits(limitMs: number): void {
+    this.#waitLimitMs = limitMs
+    for (const call of this.#calls) this.#limitWait(call, limitMs)
   }
 
   /** Cancels every call, each with an error of its own. */
   rejectAll(createError: (operation: 'lock', key: LockKey) => Error): void {
-    for (const call of [...this.#calls]) this.#reject(call, createError('lock', call.request.key))
+    for (const call of [...this.#calls]) call.cancel(createError('lock', call.key))
   }
 
-  #limitWait(call: PendingCall): void {
-    this.#waitLimit?.watch(call.request, (makeLastAttempt) => {
-      if (!this.#detach(call)) return
-
-      // Until the work has stopped, it would be in the way of the last attempt.
-      call.resolve(call.work.then(makeLastAttempt, makeLastAttempt))
-      call.controller.abort()
-    })
-  }
-
-  #reject(call: PendingCall, reason: unknown): void {
-    this.#detach(call)
-    call.reject(reason)
-    call.controller.abort(reason)
-  }
-
-  /** Returns false if the call had been detached before. */
-  #detach(call: PendingCall): boolean {
-    stopListeningForAbort(call)
-    return this.#calls.delete(call)
+  #limitWait(call: PendingCall, limitMs: number): void {
+    const waitingCall = {
+      hasEnded: () => !this.#calls.has(call),
+      isBlocked: () => call.progress.isBlocked,
+      reject: () => call.cancel(waitLimitError(call.key)),
+    }
+    limitWait(waitingCall, limitMs)
   }
 }

@@ -4,42 +4,28 @@
 // until the process is killed. Refusing all calls from some moment on would be simpler, but it would also fail the
 // orders whose key is free, and whose customers may have been charged already.
 
-import { isContention } from '../errors/classes'
-import { waitLimitError } from '../errors/messages'
-import { type LockRequest, type Settings, withWait } from '../options/options'
 import { systemClock } from '../runtime/clock'
-import type { Grant, LockSource } from './source'
 
-export class WaitLimit {
-  readonly #source: LockSource
-  readonly #settings: Settings
-  readonly #limitMs: number
+/** How often a call whose time is up is checked again, while no holder is known to be in its way. */
+const RECHECK_INTERVAL_MS = 50
 
-  constructor(source: LockSource, settings: Settings, limitMs: number) {
-    this.#source = source
-    this.#settings = settings
-    this.#limitMs = limitMs
+export interface WaitingCall {
+  hasEnded(): boolean
+  /** False while the call waits for the nodes, and once its lock is on the way to JavaScript. */
+  isBlocked(): boolean
+  reject(): void
+}
+
+/**
+ * Rejects a call as soon as `limitMs` has passed and another holder is in its way. This is real time, because nobody
+ * advances the clock of a TestRedlock during a shutdown.
+ */
+export function limitWait(call: WaitingCall, limitMs: number): void {
+  const check = () => {
+    if (call.hasEnded()) return
+
+    if (call.isBlocked()) call.reject()
+    else limitWait(call, RECHECK_INTERVAL_MS)
   }
-
-  /**
-   * Starts the time of a call. It is real time, because nobody advances the clock of a TestRedlock during a shutdown.
-   *
-   * @param onTimeUp if the call is still waiting, cancels it in its source, and settles it with `makeLastAttempt()`
-   */
-  watch(request: LockRequest, onTimeUp: (makeLastAttempt: () => Promise<Grant>) => void): void {
-    const { wait } = request.retry ?? this.#settings.retry
-    const mayWaitForHolder = wait > 0 && request.holdOptions.ticket === undefined
-    if (!mayWaitForHolder) return
-
-    systemClock.after(this.#limitMs, () => onTimeUp(() => this.#makeLastAttempt(request)), { unref: true })
-  }
-
-  /** That the time is up does not prove that the key is taken: the limit may be 0, or the event loop was blocked. */
-  async #makeLastAttempt(request: LockRequest): Promise<Grant> {
-    try {
-      return await this.#source.acquire(withWait(request, this.#settings, 0))
-    } catch (error) {
-      throw isContention(error) ? waitLimitError(request.key) : error
-    }
-  }
+  systemClock.after(limitMs, check, { unref: true })
 }

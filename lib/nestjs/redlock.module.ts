@@ -89,8 +89,7 @@ interface ModuleSettings {
  * Creates a {@link Redlock} that you can inject, and closes it with the application. The application starts even while
  * the nodes are down.
  *
- * Register the module once for each name. If you have locked work outside requests, such as cron jobs, your database
- * has to close after this module. docs/nestjs/shutdown.md shows how.
+ * Register the module once for each name. Your database has to close after it, and docs/nestjs/shutdown.md shows how.
  *
  * @example
  * Add this to the `imports` of your `AppModule`:

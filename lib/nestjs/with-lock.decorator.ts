@@ -97,7 +97,7 @@ export const isLockingEnabled = (): boolean => WithLock.enabled
  * with {@link Redlock.tryWithLock}. The compiler checks that the method's return type allows that.
  *
  * @param key What to lock, or a function that computes it from the method's arguments and `this`.
- * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
+ * @throws {TypeError | RangeError} When the class is declared, for the same reasons as {@link WithLock}.
  * @example
  * Write `@TryWithLock('lock:catalog:rebuild', { ttl: 5000 })` above this method:
  * ```ts

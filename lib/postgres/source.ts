@@ -19,9 +19,8 @@ import { formatAttempts, formatKeys } from '../errors/messages'
 import { formatVotes } from '../errors/votes'
 import { Emitter } from '../events/emitter'
 import type { LeaseIssuer } from '../lock/lease'
-import { PendingCalls } from '../lock/pending-calls'
+import { type CallProgress, PendingCalls } from '../lock/pending-calls'
 import type { Grant, LockSource } from '../lock/source'
-import { WaitLimit } from '../lock/wait-limit'
 import {
   type LockRequest,
   MAX_TTL_MS,
@@ -102,18 +101,19 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { ttl, renew, retry, holdOptions } = request
     const deadline = now() + retry.wait
 
-    return this.#pending.run(request, async (signal, markGranted) => {
+    return this.#pending.run(request, async (progress) => {
+      const { signal } = progress
       const localLock = await this.#acquireLocalLock(request, signal)
 
       let granted: Granted | null = null
       try {
-        granted = await this.#pollPostgres(request, deadline, signal)
+        granted = await this.#pollPostgres(request, deadline, progress)
         const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: holdOptions.maxHold })
         const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock })
 
         // If the call was aborted just as the lock was granted, nobody will receive the lock.
         if (signal.aborted) await lease.release()
-        markGranted()
+        progress.detach()
         return lease
       } catch (error) {
         // There is a transaction here if close() was called just as Postgres granted the lock.
@@ -125,7 +125,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   }
 
   limitWaits(limitMs: number): void {
-    this.#pending.limitWaits(new WaitLimit(this, this.settings, limitMs))
+    this.#memory.limitWaits(limitMs)
+    this.#pending.limitWaits(limitMs)
   }
 
   drain(): void {
@@ -160,6 +161,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     try {
       return await this.#lockInMemory(ids, MAX_TTL_MS, { wait: retry.wait, signal, shared })
     } catch (error) {
+      // That error would name the hashes of the keys.
+      if (error instanceof RedlockClosedError) throw closedError(key)
       if (!isContention(error)) throw error
       throw contendedError(key, 1, 'earlier calls of this process hold it or are waiting for it')
     }
@@ -172,7 +175,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
    * Polling could starve an exclusive call, because a shared key may never be without holders. So once an attempt finds
    * shared holders, the next one waits inside Postgres, which admits no new ones in the meantime.
    */
-  async #pollPostgres(request: PostgresRequest, deadline: number, signal: AbortSignal): Promise<Granted> {
+  async #pollPostgres(request: PostgresRequest, deadline: number, progress: CallProgress): Promise<Granted> {
+    const { signal } = progress
     const { key, retry, advisoryLocks } = request
     const { pool, answerTimeoutMs } = this.settings
 
@@ -194,6 +198,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
       } catch (error) {
         failure = error as CodedError
       }
+
+      progress.isBlocked = failure === null
 
       const remainingMs = deadline - now()
       const waitsInPostgres = sharedByOthers !== null && failure === null
@@ -230,7 +236,10 @@ function hashKey(namespace: string, key: string): string {
 }
 
 function closedError(key: api.LockKey): RedlockClosedError {
-  return new RedlockClosedError(`could not lock ${formatKeys(key)}: this PostgresLockProvider is closed`, { key })
+  return new RedlockClosedError(
+    `could not lock ${formatKeys(key)}: this PostgresLockProvider is closed or shutting down`,
+    { key },
+  )
 }
 
 function contendedError(

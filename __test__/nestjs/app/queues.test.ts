@@ -12,7 +12,7 @@ import type { Lock } from 'quorlock'
 import { currentLock, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { DataSource } from 'typeorm'
 import { OrderProcessor } from './recipes/queue-worker.js'
-import { createDeferred, isRefusing, moduleOf, nest, PATIENT, type Server, servers, waitFor } from './support.js'
+import { createDeferred, moduleOf, nest, PATIENT, type Server, servers, waitFor } from './support.js'
 
 const QUEUE = 'orders'
 
@@ -73,7 +73,6 @@ async function closeDuringJob(app: INestApplicationContext, end: () => void) {
   const work = app.get(Work, { strict: false })
   await waitFor(() => work.lock, { what: 'the job is at work' })
   const closing = app.close()
-  await waitFor(() => isRefusing(work.redlock), { what: 'the shutdown has begun' })
   const before = work.redlock.stats().extended
   await waitFor(() => work.redlock.stats().extended > before + 3, { what: 'several renewals' })
   end()
@@ -160,7 +159,7 @@ async function prepareSlowShutdown(t: TestContext) {
     const providers = [TryingProcessor, OrderProcessor, { provide: DataSource, useValue: db }]
     return startApp({ imports, providers, controllers: [Slow] })
   }
-  /** An application that closes while a request is under way: workers take jobs, and no lock is given. */
+  /** An application that closes while a request is under way, so that its workers go on taking jobs. */
   const startAndClose = async () => {
     const app = await start()
     const slow = app.get(Slow)
@@ -168,7 +167,7 @@ async function prepareSlowShutdown(t: TestContext) {
     const request = fetch(`http://127.0.0.1:${app.getHttpServer().address().port}/slow`)
     await waitFor(() => slow.hasRequest, { what: 'the request is under way' })
     const closing = app.close()
-    await waitFor(() => isRefusing(app.get(RedlockService)), { what: 'the shutdown has begun' })
+    await waitFor(() => !app.getHttpServer().listening, { what: 'Nest waits for the request' })
     const finish = async () => {
       slow.answer()
       assert.equal(await (await request).text(), 'answered')
@@ -189,10 +188,21 @@ async function waitForAllJobs(queue: Queue) {
   })
 }
 
-test('BullMQ jobs with @TryWithLock that arrive during shutdown fail instead of being marked as completed', async (t) => {
+test('BullMQ jobs get their locks while Nest waits for a request', async (t) => {
   const { startAndClose, openQueue } = await prepareSlowShutdown(t)
   const queue = openQueue(TRYING_QUEUE)
   const { app, finish } = await startAndClose()
+  await queue.addBulk(jobs)
+  await waitForAllJobs(queue)
+  assert.equal(app.get(TryingProcessor).ran, jobs.length)
+  await finish()
+})
+
+test('BullMQ jobs with @TryWithLock that arrive after the Redlock has closed fail instead of being marked as completed', async (t) => {
+  const { startAndClose, openQueue } = await prepareSlowShutdown(t)
+  const queue = openQueue(TRYING_QUEUE)
+  const { app, finish } = await startAndClose()
+  await app.get(RedlockService).close()
   await queue.addBulk(jobs)
   await waitForAllJobs(queue)
   assert.equal(app.get(TryingProcessor).ran, 0)

@@ -20,7 +20,8 @@ import {
   nest,
   PATIENT,
   Recorder,
-  required,
+  requireBesideNest,
+  type Server,
   servers,
   start,
   waitFor,
@@ -181,13 +182,13 @@ test('the application still shuts down if closing the Redlock fails', async () =
   assert.equal(timeline.at(-1)?.startsWith('worker'), true)
 })
 
-type Server = 'Express' | 'Fastify' | 'Apollo'
+type Framework = 'Express' | 'Fastify' | 'Apollo'
 
 /** Apollo drains the HTTP server in a hook of its own, before Nest does. Only the project for Nest 11 has it. */
-const SERVERS: Server[] = nest === 11 ? ['Express', 'Fastify', 'Apollo'] : ['Express', 'Fastify']
+const FRAMEWORKS: Framework[] = nest === 11 ? ['Express', 'Fastify', 'Apollo'] : ['Express', 'Fastify']
 
 /** Starts a shop, and sends it an order, which locks the book once the test calls `mayLock`. */
-async function startOrder(t: TestContext, server: Server, options: object) {
+async function startOrder(t: TestContext, server: Framework, options: object) {
   const [arrived, mayLock, begun] = [createDeferred(), createDeferred(), createDeferred()]
 
   @Controller()
@@ -211,7 +212,7 @@ async function startOrder(t: TestContext, server: Server, options: object) {
   const metadata = server === 'Apollo' ? withApollo(Orders) : { imports: [], controllers: [Orders] }
   const module = moduleOf({ ...metadata, imports: [locks, ...metadata.imports] })
   const adapter = server === 'Fastify' ? new FastifyAdapter() : new ExpressAdapter()
-  const app = await NestFactory.create(module, adapter, { logger: false })
+  const app = await NestFactory.create(module, adapter, { logger: ['error'], abortOnError: false })
   await app.listen(0, '127.0.0.1')
 
   const orders = app.get(Orders)
@@ -235,16 +236,16 @@ async function startOrder(t: TestContext, server: Server, options: object) {
 
 /** Makes the method `place` of this class a mutation. */
 function withApollo(type: Type) {
-  const { GraphQLModule, Mutation, Resolver } = required('@nestjs/graphql')
+  const { GraphQLModule, Mutation, Resolver } = requireBesideNest('@nestjs/graphql')
   Mutation('place')(type.prototype, 'place', Object.getOwnPropertyDescriptor(type.prototype, 'place'))
   Resolver()(type)
 
   const typeDefs = 'type Query { nothing: String } type Mutation { place: String }'
-  const driver = required('@nestjs/apollo').ApolloDriver
+  const driver = requireBesideNest('@nestjs/apollo').ApolloDriver
   return { imports: [GraphQLModule.forRoot({ driver, typeDefs })], providers: [type] }
 }
 
-for (const server of SERVERS) {
+for (const server of FRAMEWORKS) {
   test(`a request that ${server} still serves gets a free key, however long ago shutdownTimeout has passed`, async (t) => {
     const nodes = (await servers(t, 1)).map(({ url }) => url)
     const { answer, mayLock, beginShutdown } = await startOrder(t, server, { nodes, ...PATIENT, shutdownTimeout: 0 })
@@ -303,6 +304,19 @@ for (const server of SERVERS) {
     assert.ok((await lostAt) - since >= 90)
   })
 }
+
+test('a request for a free key outlasts an outage during the shutdown', async (t) => {
+  const [redis] = (await servers(t, 1)) as [Server]
+  const options = { nodes: redis.url, ...PATIENT, shutdownTimeout: 20 }
+  const { answer, mayLock, beginShutdown } = await startOrder(t, 'Express', options)
+  await beginShutdown()
+
+  redis.pause()
+  mayLock()
+  await sleep(1500) // longer than a round
+  redis.resume()
+  assert.match(await answer, /sold/)
+})
 
 test('no tick or term begins while Nest waits for a request', async (t) => {
   const { orders, redlock, answer, mayLock, beginShutdown } = await startOrder(t, 'Express', {})

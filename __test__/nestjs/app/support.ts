@@ -78,6 +78,9 @@ export async function postgres() {
 /** The `require` of the application. */
 export const required = createRequire(join(process.cwd(), 'app.js'))
 
+/** Loads a package that only some versions of Nest have beside them, and that therefore cannot be imported. */
+export const requireBesideNest = createRequire(join(folder, 'packages', `nest-${nest}`, 'package.json'))
+
 /** What `require` gives after its cache was emptied, or from a second installation. */
 export function anotherCopy<T>(name: string): T {
   const folder = dirname(required.resolve('quorlock/package.json'))

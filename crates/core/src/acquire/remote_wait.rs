@@ -98,6 +98,11 @@ impl RemoteWait {
         self.was_notified
     }
 
+    /// Whether a node has reported that the call cannot have the key yet.
+    pub(super) fn has_position(&self) -> bool {
+        self.ahead.is_some()
+    }
+
     /// Whether a node has reported that no waiter is ahead of this call.
     pub(super) fn is_head(&self) -> bool {
         self.ahead == Some(0)

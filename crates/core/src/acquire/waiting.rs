@@ -36,6 +36,12 @@ impl Acquisition {
         timers.with(SleepTimer::Deadline, self.effective_deadline())
     }
 
+    /// Whether the call sleeps because the nodes have reported a holder, or waiters that come first.
+    pub(crate) fn sleeps_behind_holder(&self) -> bool {
+        let was_refused = self.failed_round().is_some_and(|round| round.outage.is_none() && round.tally.has_refusal());
+        self.is_asleep() && !self.remote.was_notified() && (was_refused || self.remote.has_position())
+    }
+
     /// Handles the timer that is due while the call sleeps.
     pub(super) fn wake(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let Some(timer) = self.sleep_timers().due(context.now()) else { return NextAction::Wait(self.timer()) };

@@ -1,10 +1,10 @@
-//! Explains why a call gave up that had no round of its own.
+//! Finds out what is in the way of a call, above all to explain why it gave up without a round of its own.
 //!
 //! A waiter can spend its whole wait behind other calls of its process. No node has voted on it then, so its error
 //! names the call that was in its way. It lists votes only if the nodes have cast them for an earlier waiter.
 
 use crate::acquire::Acquisition;
-use crate::api::LocalBlocker;
+use crate::api::{LocalBlocker, SlotIndex};
 use crate::engine::{Engine, SlotState};
 use crate::held::LocalLease;
 use crate::id::SHARED_VALUE_SUFFIX;
@@ -14,6 +14,20 @@ use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
 
 impl Engine {
+    /// Whether the call in this slot is known to wait for another holder, as opposed to waiting for the nodes.
+    pub fn is_blocked(&self, slot: SlotIndex) -> bool {
+        let call = self.slots.current_id(slot);
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return false };
+        if !acquisition.is_queued_locally() {
+            return acquisition.sleeps_behind_holder();
+        }
+
+        let Some(blocker) = self.context.local_queues.blocker(call, &acquisition.queues) else { return false };
+        let is_blocked_too =
+            matches!(self.slots.get(blocker), Some(SlotState::Acquiring(ahead)) if ahead.sleeps_behind_holder());
+        is_blocked_too || self.find_lease(blocker).is_some()
+    }
+
     /// Fails a call that has no current votes of its own to report.
     pub(super) fn give_up(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };

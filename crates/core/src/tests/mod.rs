@@ -7,6 +7,7 @@ mod accept;
 mod acquire;
 mod backfill;
 mod backoff;
+mod blocked;
 mod connections;
 mod extend;
 mod failover;

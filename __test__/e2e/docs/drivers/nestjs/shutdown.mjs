@@ -31,7 +31,7 @@ export default {
       redlock,
       () => app.close(),
       async ({ timeout }) => {
-        assert.equal(timeout, 20_000)
+        assert.equal(timeout, 8000)
         await assert.rejects(redlock.acquire('lock:other', 5000), { code: 'ERR_REDLOCK_CLOSED' })
       },
     )
