@@ -67,7 +67,7 @@ test('when a waiting writer blocks a nested shared lock, the error says that thi
   }
   await assert.rejects(
     redlock.withLock(key, TTL, outer, SHARED),
-    /: shared by .*\. This process is one of the holders\. /,
+    /: shared by .*\. This process is one of the holders /,
   )
   await withTimeout(SOON, between, 'the call between them')
 })
