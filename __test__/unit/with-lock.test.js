@@ -144,3 +144,12 @@ test('with deferRelease and throwIfLost, a callback that releases its own lock h
   const call = createRedlock(t, 'memory').withLock(uniqueKey(), 60_000, (lock) => lock.release(), options)
   assert.equal(await call, 'released')
 })
+
+test('the reason with which a release aborts the signal names the key, and leaves the stack traces of other errors alone', async (t) => {
+  const { stackTraceLimit } = Error
+  const key = uniqueKey()
+  const { reason } = await createRedlock(t, 'memory').withLock(key, 60_000, ({ signal }) => signal)
+
+  assert.ok(reason instanceof Error && reason.message.includes(key), reason)
+  assert.equal(Error.stackTraceLimit, stackTraceLimit)
+})

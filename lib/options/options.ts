@@ -640,6 +640,9 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
 
   const delay = retryDelay ?? base.retryDelay
   const retryDelayMax = Math.max(base.retryDelayMax, delay)
+  // Most calls with options end here, and Node.js 20 spreads objects slowly.
+  if (wait !== undefined && retryCount === undefined) return { wait, retryDelay: delay, retryDelayMax }
+
   const delays = { retryDelay: delay, retryDelayMax }
   const limitTo = (count: number) => ({ count, totalDelay: sumOfDelays(count, delay, retryDelayMax) })
 
@@ -647,7 +650,6 @@ function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, base: Retr
     const retries = limitTo(retryCount)
     return { ...delays, retries, wait: wait ?? retries.totalDelay }
   }
-  if (wait !== undefined) return { ...delays, wait }
   return base.retries ? { ...base, ...delays, retries: limitTo(base.retries.count) } : { ...base, ...delays }
 }
 
