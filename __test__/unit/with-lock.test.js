@@ -78,10 +78,8 @@ test('withLock() returns a page of results untouched, even though the page is as
 test('a thenable that an event listener returns, such as a lazy query, is not run', async (t) => {
   const redlock = createRedlock(t, 'memory')
   const then = t.mock.fn()
-  await new Promise((resolve) => {
-    redlock.once('nodeUp', () => ({ then })).once('nodeUp', resolve)
-    redlock.connect()
-  })
+  redlock.once('nodeUp', () => ({ then }))
+  await Promise.all([once(redlock, 'nodeUp'), redlock.connect()])
   assert.equal(then.mock.callCount(), 0)
 })
 

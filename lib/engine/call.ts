@@ -27,7 +27,7 @@ export class Call implements AbortSubscriber {
   declare readonly request: LockRequest | null
   /** Whether the call was already rejected by its signal or by `close()`, so that nobody awaits its completion. */
   declare abandoned: boolean
-  /** When the call's burst began, by the client's clock. */
+  /** When the first call of the same turn was made, by the client's clock. */
   declare startedAt: number
   declare signal: AbortSignalLike | null
 

@@ -54,13 +54,8 @@ const RELEASE_GRACE_MS = 1000
 /** How often `close()` checks whether the slowest nodes have replied. */
 const REPLY_POLL_INTERVAL_MS = 2
 
-/** A longer burst of calls is flushed in parts, so that its first call does not have to wait for its last. */
-const MAX_UNSENT_CALLS = 1024
-
 /** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff
-
-const RESOLVED = Promise.resolve()
 
 // `new Promise(captureResolvers)` leaves the promise's resolvers in these two variables, which is cheaper than a new
 // executor closure for every promise. Call `clearResolvers()` as soon as you have taken them, because they refer to the
@@ -83,7 +78,8 @@ const clearResolvers = (): void => captureResolvers(noop, noop)
  * waiting call is stored in `calls[slot]`, and once it is granted, its lease is stored in `leases[slot]`. The addon
  * reuses a slot after the call's final completion, but not before the details of that completion have been taken.
  *
- * Calls are only queued at first. A single flush, in a microtask, then sends all calls of the same burst to the nodes.
+ * Calls are only queued at first. One flush at the end of the event loop's turn then sends them all, so that separate
+ * HTTP requests share their wake-ups and packets.
  *
  * The client counts the completions that it still expects in `route.pending`. That count keeps the event loop alive and
  * tells `close()` when it may disconnect, so every `#expectCompletion()` needs exactly one `#completionArrived()`.
@@ -122,12 +118,9 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   #onProgress: (() => void) | null = null
 
   #isFlushScheduled = false
-  /** All calls of a burst share this start time, because reading the clock for each call would be too slow. */
-  #burstStartedAt = 0
-  #unsentCount = 0
-  /** Whether a flush, perhaps one in the middle of a burst, has produced completions that nobody has collected. */
-  #hasCompletions = false
-  readonly #runScheduledFlush = () => this.#flushAndCollect()
+  /** All calls of a turn share this start time, because reading the clock for each call would be too slow. */
+  #turnStartedAt = 0
+  readonly #runScheduledFlush = () => this.#flush()
   readonly #handleReport: (report: Report) => void
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
@@ -269,7 +262,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const signal = request?.signal
     if (signal) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
     this.#expectCompletion()
-    call.startedAt = this.#burstStartedAt
+    call.startedAt = this.#turnStartedAt
     if (this.#waitLimitMs !== null) this.#limitWait(slot, call, this.#waitLimitMs)
     return promise
   }
@@ -681,9 +674,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   // -- Flushing, and counting what is in flight
 
   #expectCompletion(): void {
-    if (!this.#isFlushScheduled) this.#scheduleFlush()
-    this.#unsentCount += 1
-    if (this.#unsentCount >= MAX_UNSENT_CALLS) this.#flush()
+    this.#scheduleFlush()
 
     const route = this.#route
     route.pending += 1
@@ -699,25 +690,17 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (this.#isFlushScheduled) return
 
     this.#isFlushScheduled = true
-    this.#burstStartedAt = this.#clock.now()
-    RESOLVED.then(this.#runScheduledFlush)
-  }
-
-  #flushAndCollect(): void {
-    this.#isFlushScheduled = false
-    this.#flush()
-    if (!this.#hasCompletions) return
-
-    this.#hasCompletions = false
-    this.#completionQueue.collect()
+    this.#turnStartedAt = this.#clock.now()
+    this.#clock.defer(this.#runScheduledFlush)
   }
 
   #flush(): void {
-    this.#unsentCount = 0
+    this.#isFlushScheduled = false
     if (this.#isClosed) return
 
     try {
-      if (this.#native.flush(this.#id)) this.#hasCompletions = true
+      const hasCompletions = this.#native.flush(this.#id)
+      if (hasCompletions) this.#completionQueue.collect()
     } catch (error) {
       warnInternal('calls could not be sent', error)
     }

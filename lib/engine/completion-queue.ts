@@ -3,7 +3,7 @@
 
 import type * as binding from '../../src/binding/binding'
 import { Field } from '../../src/binding/binding'
-import { setImmediate } from '../runtime/clock'
+import { endOfTurn } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import { warnInternal } from '../runtime/warnings'
 
@@ -19,8 +19,8 @@ const IDLE_MICROTASKS = 4
 
 /**
  * After this many batches, we let the event loop turn. Otherwise a loop of `await acquire()` and `await release()` could
- * starve timers and sockets: in-memory nodes and hand-overs reply during the flush, and if Redis replies while a batch is
- * being handled, Node.js wakes us again at once, up to a thousand times.
+ * starve timers and sockets: a TestRedlock replies in a microtask, and if Redis replies while a batch is being handled,
+ * Node.js wakes us again at once, up to a thousand times.
  */
 const MAX_INLINE_COLLECTS = 16
 
@@ -143,7 +143,7 @@ export class CompletionQueue {
 
     // The pause begins with the last batch, and not with the next one, which may come much later and report a loss.
     this.#inlineCollects += 1
-    if (this.#inlineCollects === MAX_INLINE_COLLECTS) setImmediate(this.#runScheduledCollect)
+    if (this.#inlineCollects === MAX_INLINE_COLLECTS) endOfTurn().then(this.#runScheduledCollect)
     this.#processBatch()
   }
 

@@ -5,6 +5,7 @@
 
 import { performance } from 'node:perf_hooks'
 import timers from 'node:timers'
+import { scheduler } from 'node:timers/promises'
 
 /** The source of time of an instance: `systemClock`, or the manual clock of a `FakeCluster`. */
 export interface Clock {
@@ -13,6 +14,9 @@ export interface Clock {
 
   /** Calls `fn` once after `ms` milliseconds, and returns a function that cancels the timer. */
   after(ms: number, fn: () => void, options?: TimerOptions): () => void
+
+  /** Calls `fn` once the work that is ready to run has run. In real time, that is at the end of the event loop's turn. */
+  defer(fn: () => void): void
 }
 
 export interface TimerOptions {
@@ -20,7 +24,7 @@ export interface TimerOptions {
   unref?: boolean
 }
 
-type TimerName = 'setTimeout' | 'clearTimeout' | 'setImmediate'
+type TimerName = 'setTimeout' | 'clearTimeout'
 
 /**
  * Jest and Vitest use @sinonjs/fake-timers, whose fake functions have a `clock` property. That clock keeps each
@@ -33,7 +37,9 @@ function getRealTimer<Name extends TimerName>(name: Name): (typeof timers)[Name]
 
 export const setTimeout: typeof timers.setTimeout = getRealTimer('setTimeout')
 export const clearTimeout: typeof timers.clearTimeout = getRealTimer('clearTimeout')
-export const setImmediate: typeof timers.setImmediate = getRealTimer('setImmediate')
+
+/** Resolves when `setImmediate` would call back. Unlike that function, no test runner replaces it. */
+export const endOfTurn = (): Promise<void> => scheduler.yield()
 
 /** Monotonic time in milliseconds. Fake timers replace the method on `performance` itself, but not on its prototype. */
 export const now: () => number = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
@@ -47,6 +53,10 @@ export const systemClock: Clock = Object.freeze({
     if (unref) timer.unref()
     return () => clearTimeout(timer)
   },
+
+  defer(fn: () => void) {
+    endOfTurn().then(fn)
+  },
 })
 
 export function sleep(ms: number): Promise<void> {
@@ -58,13 +68,13 @@ export function sleep(ms: number): Promise<void> {
  * "`problem` within `ms` ms".
  *
  * After the event loop has been blocked, Node.js runs timers before it reads sockets. The rejection therefore waits for
- * `setImmediate`, so that a reply that arrived in the meantime still counts.
+ * the end of the turn, so that a reply that arrived in the meantime still counts.
  */
 export async function withTimeout<T>(ms: number, promise: T | PromiseLike<T>, problem: string): Promise<T> {
   let timer: NodeJS.Timeout | undefined
   const timeout = new Promise<never>((_, reject) => {
     const error = Object.assign(new Error(`${problem} within ${ms} ms`), { code: 'TIMEOUT' })
-    timer = setTimeout(() => setImmediate(reject, error), ms)
+    timer = setTimeout(() => endOfTurn().then(() => reject(error)), ms)
   })
 
   try {

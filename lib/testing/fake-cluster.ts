@@ -6,7 +6,7 @@ import { Client } from '../engine/client'
 import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
 import type { ParsedNodes } from '../options/nodes'
 import type { TestCluster } from '../options/options'
-import { setImmediate } from '../runtime/clock'
+import { endOfTurn } from '../runtime/clock'
 
 /**
  * After this many microtasks without a completion, we assume that all code is waiting. Code seldom needs as many as ten
@@ -102,6 +102,11 @@ export class FakeCluster implements TestCluster {
     }
   }
 
+  /** A step of a test settles in microtasks, so the calls that it causes must not wait for the event loop. */
+  defer(fn: () => void): void {
+    Promise.resolve().then(fn)
+  }
+
   /** Delivers all pending completions right now, without waiting for earlier steps. */
   deliverCompletions(): void {
     this.#completionQueue.collectNow()
@@ -152,7 +157,7 @@ export class FakeCluster implements TestCluster {
    */
   #enqueueStep(step: () => void | Promise<void>): Promise<void> {
     const done = this.#lastStep.then(async () => {
-      await new Promise<void>((resolve) => setImmediate(resolve))
+      await endOfTurn()
       await this.#settle()
       await step()
       await this.#settle()

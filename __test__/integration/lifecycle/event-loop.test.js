@@ -13,8 +13,8 @@ const { needsSignals } = require('../../helpers/platform')
 const { connectAllNodes, connectRedlock, createRedlock, overrideTiming, uniqueKey } = require('../../helpers/quorlock')
 const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
-/** Waits for the microtask in which pending calls are sent. */
-const waitUntilSent = () => new Promise((resolve) => queueMicrotask(() => queueMicrotask(resolve)))
+/** Waits for the end of the turn, at which pending calls are sent. */
+const waitUntilSent = () => new Promise(setImmediate)
 
 describe('locks while the event loop is blocked', () => {
   const cluster = useCluster(3)

@@ -73,6 +73,7 @@ describe('a process ends', SIDE_BY_SIDE, () => {
   for (const [scenario, state] of Object.entries({
     exit: 'it holds 50 locks',
     exitWhileAsking: '50 calls are under way',
+    exitWhileUnsent: 'a release and an acquire have not been sent yet',
   })) {
     test(`process.exit() releases the locks when ${state}`, async (t) => {
       const { child, key } = start(t, scenario)

@@ -14,9 +14,8 @@ const WORK_MS = 20
 
 const cluster = useCluster(1)
 
-/** Lets the call's request go out, and then keeps the thread busy, so that the reply arrives before the work ends. */
-async function workDuring(call) {
-  await null
+/** Keeps the thread busy, so that the I/O thread sends the call's request, and has the reply before the work ends. */
+function workDuring(call) {
   blockEventLoop(WORK_MS)
   return call
 }
@@ -37,12 +36,12 @@ test('the event loop keeps turning, even if each reply arrives while the previou
   assert.ok(most <= 20, `${most} cycles ran without a timer in between`)
 })
 
-test('in a process with few calls, no completion has to wait for the next turn of the event loop', async (t) => {
+test('in a process with few calls, each one is answered from memory in the turn in which it is sent', async (t) => {
   const redlock = await connectAllNodes(t, 'memory')
 
   for (let call = 0; call < CYCLES; call++) {
     await nextTurn()
-    const first = await Promise.race([nextTurn('turn'), redlock.acquire(uniqueKey(), 30_000)])
+    const first = await Promise.race([redlock.acquire(uniqueKey(), 30_000), nextTurn('turn')])
     assert.notEqual(first, 'turn', `call ${call}`)
   }
 })
