@@ -7,7 +7,7 @@ import { benchOrders } from './orders.mjs'
 import { benchQuorum } from './quorum.mjs'
 import { benchShards } from './shards.mjs'
 
-const sections = { quorum: benchQuorum, orders: benchOrders, shards: benchShards }
+const sections = { orders: benchOrders, quorum: benchQuorum, shards: benchShards }
 
 const { values, positionals } = parseArgs({
   options: { quick: { type: 'boolean', default: false } },

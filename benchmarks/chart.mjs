@@ -1,8 +1,6 @@
-// Draws the bar charts in docs/. Each has its own background, so it is readable on light and on dark pages.
+// Draws the bar chart in docs/. It has its own background, so it is readable on light and on dark pages.
 
 import { writeFileSync } from 'node:fs'
-import { libraries, titleOf } from './libraries.mjs'
-import { thousands } from './measurements.mjs'
 
 const WIDTH = 720
 const MARGIN = 24
@@ -23,29 +21,6 @@ const STYLE = `
     .ours { fill: #4493f8 }
     .pale { fill: #1b4b91 }
   }`
-
-/** Draws docs/bench.svg: one bar for each library. */
-export function writeRateChart({ many, machine, callers }) {
-  const [left, longest, top, rowHeight] = [160, 460, 52, 32]
-  const rates = libraries.map((id) => ({ name: titleOf(id), rate: many.get(id) }))
-  const most = Math.max(...rates.map(({ rate }) => rate))
-  const rows = rates.flatMap(({ name, rate }, row) => {
-    const [y, length] = [top + row * rowHeight, Math.round((longest * rate) / most)]
-    const isOurs = row === 0
-    return [
-      text(MARGIN, y + 16, name, isOurs ? 'bold' : ''),
-      bar(left, y, length, 22, isOurs ? 'bar ours' : 'bar'),
-      text(left + length + 8, y + 16, thousands(rate), isOurs ? 'bold' : ''),
-    ]
-  })
-
-  writeChart('bench.svg', rows, {
-    height: 216,
-    title: `Locks per second, ${callers} at once`,
-    figures: rates.map(({ name, rate }) => `${name} ${thousands(rate)}`).join(', '),
-    foot: `Three Redis ${machine.redis} servers, ${machine.cores} cores. The other libraries use auto-pipelining, which makes them faster.`,
-  })
-}
 
 /**
  * Draws docs/shards.svg: a panel for each of three loads, with a group of bars for each size of cluster. All panels have the

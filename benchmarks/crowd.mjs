@@ -1,18 +1,15 @@
 // Measures how long it takes until each of many callers has held the same lock.
 
-import { mapValues, medians, showProgress } from './measurements.mjs'
+import { mapValues, medians, showProgress, takeTurns } from './measurements.mjs'
 import { now, overlaps, withProcesses } from './processes.mjs'
 
 /** @returns {Promise<Map<string, { seconds: number, refused: number }>>} medians. `refused` callers had to ask again */
 export async function measureCrowd(ids, rounds, setup) {
-  const runs = new Map(ids.map((id) => [id, []]))
-  for (let round = 0; round < rounds; round++) {
-    for (const id of ids) {
-      const run = await serve(id, setup)
-      runs.get(id).push(run)
-      showProgress(`${id}, ${run.seconds.toFixed(2)} s, ${run.refused} refused`)
-    }
-  }
+  const runs = await takeTurns(ids, rounds, async (id) => {
+    const run = await serve(id, setup)
+    showProgress(`${id}, ${run.seconds.toFixed(2)} s, ${run.refused} refused`)
+    return run
+  })
   return mapValues(runs, medians)
 }
 

@@ -1,30 +1,28 @@
 // Measures how many different keys a library locks per second. Each library runs in its own process, so that it shares no heap,
-// JIT or thread with the others. The libraries take turns, so a slow minute of the machine affects all of them.
+// JIT or thread with the others.
 
 import { fileURLToPath } from 'node:url'
 import { serveTasks, startProcess } from './forked.mjs'
 import { openLibrary } from './libraries.mjs'
-import { mapValues, median, showProgress, thousands } from './measurements.mjs'
+import { showProgress, takeTurns, thousands } from './measurements.mjs'
 
 const FILE = fileURLToPath(import.meta.url)
 const TTL = 10_000
 
-/** @returns {Promise<Map<string, number>>} library -> locks per second, if `depth` callers lock and release */
+/** @returns {Promise<Map<string, number[]>>} library -> locks per second in each round, if `depth` callers lock and release */
 export async function measureDistinct(ids, nodes, depth, { rounds, windowMs }) {
   // With one caller, auto-pipelining makes ioredis slower. With many, it makes it faster.
   const setup = JSON.stringify({ nodes, isPipelined: depth > 1 })
   const processes = await Promise.all(ids.map((id) => startProcess(FILE, [id, setup])))
-  const rates = new Map(ids.map((id) => [id, []]))
   for (const run of processes) await run('measure', depth, windowMs) // warms up
-  for (let round = 0; round < rounds; round++) {
-    for (const [i, id] of ids.entries()) {
-      const rate = await processes[i]('measure', depth, windowMs)
-      rates.get(id).push(rate)
-      showProgress(`${id}, ${depth} at once: ${thousands(rate)} locks/s`)
-    }
-  }
+
+  const rates = await takeTurns(ids, rounds, async (id) => {
+    const rate = await processes[ids.indexOf(id)]('measure', depth, windowMs)
+    showProgress(`${id}, ${depth} at once: ${thousands(rate)} locks/s`)
+    return rate
+  })
   for (const run of processes) run.kill()
-  return mapValues(rates, median)
+  return rates
 }
 
 async function createTasks(id, setup) {

@@ -3,8 +3,12 @@
 import { once } from 'node:events'
 import { createUniversalAdapters, getPeerVersion, peers } from '../testbed/peers.js'
 
+/** The README's call: `RedlockService`, and a function that checks its signal. */
 export const OURS = 'quorlock'
+/** A plain `Redlock`, and a function that ignores its signal. */
+export const PLAIN = 'quorlock, plain'
 export const FENCED = 'quorlock, fencing: true'
+export const NO_LOCK = 'no lock'
 
 /** How each of the others acquires the key of a slot. Resolves with the function that releases it. Objects are reused for speed. */
 const others = {
@@ -39,7 +43,7 @@ const others = {
 export const libraries = [OURS, ...Object.keys(others)]
 
 /** Such as 'redlock 4.2'. Patches do not change what a comparison says. */
-export const titleOf = (id) => (id === OURS ? id : getPeerVersion(id).replace(/\.\d+$/, ''))
+export const titleOf = (id) => (others[id] ? getPeerVersion(id).replace(/\.\d+$/, '') : id)
 
 /** These end a wait. */
 const refusals = new Set(['LockError', 'TimeoutError', 'LockAcquisitionError'])
@@ -50,7 +54,7 @@ const refusals = new Set(['LockError', 'TimeoutError', 'LockAcquisitionError'])
  * asks again until it gets the lock, and resolves with the number of refusals.
  */
 export async function openLibrary(id, { nodes, ttl, keyOf, isPipelined = false }) {
-  if (!others[id]) return openOurs({ nodes, fencing: id === FENCED }, ttl, keyOf)
+  if (!others[id]) return openOurs(id, { nodes, ttl, keyOf })
   const clients = nodes.map((url) => new peers.ioredis6.api.Redis(url, { enableAutoPipelining: isPipelined }))
   await Promise.all(clients.map((client) => once(client, 'ready')))
   const acquire = others[id](clients, { ttl, keyOf })
@@ -67,12 +71,29 @@ export async function openLibrary(id, { nodes, ttl, keyOf, isPipelined = false }
   }
 }
 
-async function openOurs(options, ttl, keyOf) {
+async function openOurs(id, { nodes, ttl, keyOf }) {
+  if (id !== PLAIN) {
+    const { RedlockService } = await import('../dist/nestjs/index.js')
+    return lockAsInReadme(new RedlockService({ nodes, fencing: id === FENCED }), { ttl, keyOf })
+  }
+
   const { Redlock } = await import('../index.js')
-  const redlock = new Redlock(options)
+  const redlock = new Redlock({ nodes })
   await redlock.connect()
   return async (slot, held) => {
     await redlock.withLock(keyOf(slot), ttl, held)
+    return 0 // a refusal would end the measurement
+  }
+}
+
+/** Like `openLibrary`, for a `RedlockService`. */
+export async function lockAsInReadme(service, { ttl, keyOf }) {
+  await service.connect()
+  return async (slot, held) => {
+    await service.withLock(keyOf(slot), ttl, ({ signal }) => {
+      signal.throwIfAborted()
+      return held()
+    })
     return 0 // a refusal would end the measurement
   }
 }

@@ -10,6 +10,28 @@ export function median(values) {
 export const percentile = (values, percent) =>
   values.toSorted((a, b) => a - b)[Math.ceil((values.length * percent) / 100) - 1]
 
+/** Such as '1,200 (1,150–1,300)': the median, and the lower and upper quartile. */
+export function withQuartiles(values, format) {
+  return `${format(median(values))} (${format(percentile(values, 25))}–${format(percentile(values, 75))})`
+}
+
+/**
+ * Measures each contender once in each round. A slow minute of the machine thus affects all of them, and because the order
+ * rotates, none profits from rates that are still climbing.
+ *
+ * @returns {Promise<Map<string, unknown[]>>} the results of each contender, by round
+ */
+export async function takeTurns(ids, rounds, measure) {
+  const results = new Map(ids.map((id) => [id, []]))
+  for (let round = 0; round < rounds; round++) {
+    for (let turn = 0; turn < ids.length; turn++) {
+      const id = ids[(round + turn) % ids.length]
+      results.get(id).push(await measure(id))
+    }
+  }
+  return results
+}
+
 export const sum = (values) => values.reduce((total, value) => total + value, 0)
 
 /** A figure in the reply to `INFO`. */

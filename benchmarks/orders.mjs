@@ -1,21 +1,31 @@
 // Measures orders through the HTTP endpoint of shop.mjs, as the buyers see them. It writes its section of RESULTS.md, and
-// copies the rates and percentiles into the README.
+// copies the medians into the README.
 
-import { once } from 'node:events'
-import { Agent, request } from 'node:http'
-import { json } from 'node:stream/consumers'
+import { execFileSync } from 'node:child_process'
+import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { Cluster } from '../testbed/cluster.js'
 import { RedisServer } from '../testbed/redis-server.js'
 import { withTimeout } from '../testbed/wait.js'
 import { startProcess } from './forked.mjs'
-import { OURS, titleOf } from './libraries.mjs'
-import { mapValues, medians, percentile, showProgress, sum, textTable, thousands } from './measurements.mjs'
+import { NO_LOCK, OURS, titleOf } from './libraries.mjs'
+import {
+  median,
+  percentile,
+  showProgress,
+  sum,
+  takeTurns,
+  textTable,
+  thousands,
+  withQuartiles,
+} from './measurements.mjs'
 import { describeMachine, describeRun, tableOf, writeReadme, writeSection } from './results.mjs'
 
 const HEADING = 'Orders through NestJS'
 const SHOP_FILE = fileURLToPath(new URL('./shop.mjs', import.meta.url))
-const LIBRARIES = [OURS, 'redlock-4', 'redis-semaphore']
+const NODE_VERSIONS = [24, 20]
+const PEERS = ['redlock-4', 'redis-semaphore']
+const CONTENDERS = [OURS, ...PEERS, NO_LOCK]
 const SHOPS = 4
 const BUYERS = 32
 const WORK_MS = 2
@@ -24,88 +34,90 @@ const TTL_MS = 10_000
 const STOCK = 1_000_000
 /** How long the orders that are open at the end of a window may take, before the measurement fails. */
 const MAX_DRAIN_MS = 30_000
+/** The warm-up takes turns too, and gives each contender the same number of orders in each. */
+const WARM_UP_TURNS = 10
 
-/** Many products come first, because their higher rate warms up the processes sooner. That takes thousands of orders each. */
-const SALES = [
-  { name: `${BUYERS} products`, products: BUYERS, isPipelined: true, warmUpWindows: 10 },
-  { name: 'one product', products: 1, isPipelined: false, warmUpWindows: 1 },
-]
+/** Many products come first, because their higher rate warms up the processes sooner. Without a lock, one product oversells. */
+const MANY = { name: `${BUYERS} products`, products: BUYERS, isPipelined: true, ids: CONTENDERS, warmUpOrders: 40_000 }
+const ONE = { name: 'one product', products: 1, isPipelined: false, ids: [OURS, ...PEERS], warmUpOrders: 640 }
 
 export async function benchOrders({ isQuick }) {
-  const settings = isQuick ? { rounds: 1, windowMs: 300 } : { rounds: 7, windowMs: 2500 }
-  const machine = describeMachine(LIBRARIES.slice(1))
-  const results = await measureAll(settings)
+  const settings = isQuick
+    ? { rounds: 1, windowMs: 300, warmsUp: false }
+    : { rounds: 21, windowMs: 1500, warmsUp: true }
+  const machine = describeMachine(PEERS)
 
-  const rows = (title, format) =>
-    SALES.map((sale) => [`${title}, ${sale.name}`, ...LIBRARIES.map((id) => format(results.get(sale).get(id)))])
-  const summary = [
-    ['', ...LIBRARIES.map(titleOf)],
-    ...rows('orders per second', ({ rate }) => thousands(rate)),
-    ...rows('99th percentile', ({ p99Ms }) => `${thousands(p99Ms)} ms`),
-  ]
-  const table = [
-    ...summary,
-    ...rows('50th percentile', ({ p50Ms }) => `${thousands(p50Ms)} ms`),
-    ...rows('refusals', ({ refusals }) => thousands(refusals)),
-  ]
-  console.log(`\n${textTable(table)}`)
+  const summary = [['', ...CONTENDERS.map(titleOf)]]
+  const details = []
+  for (const execPath of isQuick ? [process.execPath] : NODE_VERSIONS.map(findNode)) {
+    const version = execFileSync(execPath, ['--print', 'process.versions.node'], { encoding: 'utf8' }).trim()
+    const sales = await measureAll(execPath, settings)
+    const table = [[`Node.js ${version}`, ...CONTENDERS.map(titleOf)], ...[...sales].flatMap(describeSale)]
+
+    console.log(`\n${textTable(table)}`)
+    details.push(table)
+    summary.push(...summarize(sales, `Node.js ${Number.parseInt(version, 10)}`))
+  }
   if (isQuick) return
 
-  writeResults({ table, machine, settings })
+  writeResults({ details, machine, settings })
   writeReadme(HEADING, summary)
   console.log('written: benchmarks/RESULTS.md, the orders in README.md')
 }
 
-/** @returns {Promise<Map<object, Map<string, object>>>} sale -> library -> figures */
-async function measureAll(settings) {
+/** Downloads that version of Node.js if this process has another, and returns the path of its executable. */
+function findNode(major) {
+  if (process.versions.node.startsWith(`${major}.`)) return process.execPath
+  return execFileSync('npx', ['--yes', `node@${major}`, '--print', 'process.execPath'], { encoding: 'utf8' }).trim()
+}
+
+/** @returns {Promise<Map<object, Map<string, object[]>>>} sale -> contender -> the figures of each round */
+async function measureAll(execPath, settings) {
   const cluster = await Cluster.start()
   const database = await RedisServer.start()
   const shops = new Map()
-  for (const id of LIBRARIES) {
-    shops.set(id, await Promise.all(Array.from({ length: SHOPS }, () => startProcess(SHOP_FILE, []))))
+  for (const id of CONTENDERS) {
+    shops.set(id, await Promise.all(Array.from({ length: SHOPS }, () => startProcess(SHOP_FILE, [], { execPath }))))
   }
 
-  const results = new Map()
-  for (const sale of SALES) results.set(sale, await measureSale(sale, { cluster, database, shops }, settings))
+  const sales = new Map()
+  for (const sale of [MANY, ONE]) sales.set(sale, await measureSale(sale, { cluster, database, shops }, settings))
 
   for (const run of [...shops.values()].flat()) run.kill()
   await Promise.all([cluster.stop(), database.stop()])
-  return results
+  return sales
 }
 
-/** The libraries take turns, so a slow minute of the machine affects all of them. */
-async function measureSale(sale, { cluster, database, shops }, { rounds, windowMs }) {
-  const { name, products, isPipelined, warmUpWindows } = sale
+async function measureSale(sale, { cluster, database, shops }, { rounds, windowMs, warmsUp }) {
+  const { name, products, isPipelined, ids, warmUpOrders } = sale
   const setup = { nodes: cluster.urls, databaseUrl: database.url, ttl: TTL_MS, workMs: WORK_MS, products, isPipelined }
-  const endpoints = new Map()
-  for (const [id, processes] of shops)
-    endpoints.set(id, await Promise.all(processes.map((run) => run('listen', id, setup))))
+  const ports = new Map()
+  for (const id of ids) ports.set(id, await Promise.all(shops.get(id).map((run) => run('listen', id, setup))))
 
-  const windows = mapValues(shops, () => [])
-  for (let round = 0; round < warmUpWindows + rounds; round++) {
-    for (const [id, urls] of endpoints) {
-      const figures = await measureWindow(id, { urls, database, products, windowMs })
-      if (round >= warmUpWindows) windows.get(id).push(figures)
-      showProgress(`${id}, ${name}: ${thousands(figures.rate)} orders/s`)
-    }
-  }
+  const isWarm = (orders) => orders.length >= warmUpOrders / WARM_UP_TURNS / BUYERS
+  await takeTurns(ids, warmsUp ? WARM_UP_TURNS : 0, async (id) => {
+    await fillStock(database, products)
+    await sendBuyers(ports.get(id), isWarm)
+  })
 
-  // A median would hide refusals that happen in only a few windows.
-  return mapValues(windows, (all) => ({ ...medians(all), refusals: sum(all.map(({ refusals }) => refusals)) }))
+  return takeTurns(ids, rounds, async (id) => {
+    const figures = await measureWindow(id, { ports: ports.get(id), database, products, windowMs })
+    showProgress(`${id}, ${name}: ${thousands(figures.rate)} orders/s`)
+    return figures
+  })
 }
 
-async function measureWindow(id, { urls, database, products, windowMs }) {
-  await database.command('DEL', 'stock')
-  for (let product = 0; product < products; product++) await database.command('HSET', 'stock', product, STOCK)
+function fillStock(database, products) {
+  const fields = Array.from({ length: products }, (_, product) => [product, STOCK])
+  return database.command('DEL', 'stock').then(() => database.command('HSET', 'stock', ...fields.flat()))
+}
 
-  const agent = new Agent({ keepAlive: true })
-  const orders = []
+async function measureWindow(id, { ports, database, products, windowMs }) {
+  await fillStock(database, products)
+
   const deadline = performance.now() + windowMs
-  const buy = async (_, buyer) => {
-    while (performance.now() < deadline) orders.push(await placeOrder(urls[buyer % SHOPS], buyer, agent))
-  }
-  await withTimeout(windowMs + MAX_DRAIN_MS, Promise.all(Array.from({ length: BUYERS }, buy)), `the orders with ${id}`)
-  agent.destroy()
+  const buying = sendBuyers(ports, () => performance.now() >= deadline)
+  const orders = await withTimeout(windowMs + MAX_DRAIN_MS, buying, `the orders with ${id}`)
 
   const stocks = await database.command('HVALS', 'stock')
   const taken = sum(stocks.map((stock) => STOCK - stock))
@@ -120,27 +132,91 @@ async function measureWindow(id, { urls, database, products, windowMs }) {
   }
 }
 
-/** Avoids `fetch`, which would take more CPU time away from the shops. */
-async function placeOrder(url, buyer, agent) {
-  const sentAt = performance.now()
-  const options = { method: 'POST', agent, headers: { 'content-type': 'application/json' } }
-  const [response] = await once(request(url, options).end(JSON.stringify({ buyer })), 'response')
-  if (response.statusCode !== 201) throw new Error(`an order failed with status ${response.statusCode}`)
-
-  const { refusals } = await json(response)
-  return { sentAt, answeredAt: performance.now(), refusals }
+/** Lets each buyer order until `isDone(itsOrders)`, and resolves with all orders. */
+async function sendBuyers(ports, isDone) {
+  const buyers = Array.from({ length: BUYERS }, (_, buyer) => buy(ports[buyer % SHOPS], buyer, isDone))
+  return (await Promise.all(buyers)).flat()
 }
 
-function writeResults({ table, machine, settings }) {
+/** Uses a plain socket, because an HTTP client would take a good part of the machine, and so hide the differences. */
+async function buy(port, buyer, isDone) {
+  const body = JSON.stringify({ buyer })
+  const headers = [
+    'POST /orders HTTP/1.1',
+    'host: shop',
+    'content-type: application/json',
+    `content-length: ${body.length}`,
+  ]
+  const request = `${headers.join('\r\n')}\r\n\r\n${body}`
+
+  const socket = connect({ port, host: '127.0.0.1', noDelay: true }).setEncoding('latin1')
+  const orders = []
+  let sentAt = performance.now()
+  let response = ''
+  socket.write(request)
+
+  for await (const chunk of socket) {
+    response += chunk
+    if (!response.endsWith('}')) continue
+    if (!response.startsWith('HTTP/1.1 201')) throw new Error(`an order has failed: ${response}`)
+
+    const { refusals } = JSON.parse(response.slice(response.lastIndexOf('{')))
+    orders.push({ sentAt, answeredAt: performance.now(), refusals })
+    if (isDone(orders)) return orders
+
+    sentAt = performance.now()
+    response = ''
+    socket.write(request)
+  }
+  throw new Error('a shop has closed its connection')
+}
+
+/** A row of a table. `format` gets the figures of one contender in all rounds. */
+function rowOf(title, windows, format) {
+  return [title, ...CONTENDERS.map((id) => (windows.has(id) ? format(windows.get(id)) : 'oversells'))]
+}
+
+const pick = (rounds, figure) => rounds.map((round) => round[figure])
+const formatMs = (ms) => `${thousands(ms)} ms`
+
+function summarize(sales, version) {
+  const medianOf = (figure, format) => (rounds) => format(median(pick(rounds, figure)))
+  return [
+    rowOf(`orders per second, ${MANY.name}, ${version}`, sales.get(MANY), medianOf('rate', thousands)),
+    rowOf(`orders per second, ${ONE.name}, ${version}`, sales.get(ONE), medianOf('rate', thousands)),
+    rowOf(`99th percentile, ${ONE.name}, ${version}`, sales.get(ONE), medianOf('p99Ms', formatMs)),
+  ]
+}
+
+function describeSale([{ name }, windows]) {
+  const rateOf = (id) => median(pick(windows.get(id), 'rate'))
+  const bestRounds = windows.get(PEERS.toSorted((a, b) => rateOf(b) - rateOf(a))[0])
+  const toRatios = (rounds) => rounds.map(({ rate }, round) => rate / bestRounds[round].rate)
+
+  return [
+    rowOf(`orders per second, ${name}`, windows, (rounds) => withQuartiles(pick(rounds, 'rate'), thousands)),
+    rowOf(`against the best other library, ${name}`, windows, (rounds) =>
+      withQuartiles(toRatios(rounds), (ratio) => ratio.toFixed(2)),
+    ),
+    rowOf(`50th percentile, ${name}`, windows, (rounds) => formatMs(median(pick(rounds, 'p50Ms')))),
+    rowOf(`99th percentile, ${name}`, windows, (rounds) => formatMs(median(pick(rounds, 'p99Ms')))),
+    rowOf(`refusals, ${name}`, windows, (rounds) => thousands(sum(pick(rounds, 'refusals')))),
+  ]
+}
+
+function writeResults({ details, machine, settings }) {
   writeSection(HEADING, [
     `${BUYERS} buyers order over HTTP from ${SHOPS} NestJS processes with Express. An order locks its product on three Redis ` +
       `servers, reads the stock from a fourth, waits for ${WORK_MS} ms in place of other work, and writes the new stock. ` +
-      '`npm run bench -- orders` measures only this section.',
-    tableOf(table),
+      "quorlock runs the README's code: the injected `RedlockService` with its default options, and a function that checks its " +
+      '`signal`. `npm run bench -- orders` measures only this section.',
+    ...details.map(tableOf),
     [
+      `- **The rounds:** the figures are medians of ${settings.rounds} windows of ${settings.windowMs / 1000} s, with their ` +
+        'quartiles in brackets. The contenders take turns in rotating order, and each ratio compares windows of the same round. ' +
+        `Before that, each contender serves ${thousands(MANY.warmUpOrders)} orders to warm up.`,
       '- **The load:** each buyer orders again as soon as it has an answer, so a slower library receives fewer orders. With ' +
-        `${BUYERS} products, each buyer has its own, so nobody waits for a lock. Rates and percentiles are medians of ` +
-        `${settings.rounds} windows of ${settings.windowMs / 1000} s, interleaved between the libraries, after a warm-up.`,
+        `${BUYERS} products, each buyer has its own, so nobody waits for a lock.`,
       '- **Percentiles** are response times. An order that is still open at the end of a window is awaited, and counts with its ' +
         'whole time, but not towards the rate. No new orders compete with it then, so a longer sale could have longer waits.',
       `- **Settings:** the TTL is ${TTL_MS / 1000} s, and retries have their defaults. quorlock's \`withLock\` queues for up to 25 s, ` +
@@ -150,6 +226,6 @@ function writeResults({ table, machine, settings }) {
         'includes all attempts. A refusal by quorlock would fail the measurement.',
       '- **Nothing was oversold:** in every window, the stock fell by exactly the number of confirmed orders.',
     ].join('\n'),
-    describeRun(machine),
+    describeRun({ ...machine, node: 'the versions of Node.js above' }),
   ])
 }

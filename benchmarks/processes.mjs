@@ -8,7 +8,7 @@ import { parseArgs } from 'node:util'
 import { Cluster } from '../testbed/cluster.js'
 import { serveTasks, startProcess } from './forked.mjs'
 import { openLibrary } from './libraries.mjs'
-import { infoOf, mapValues, medians, textTable, thousands } from './measurements.mjs'
+import { infoOf, mapValues, medians, takeTurns, textTable, thousands } from './measurements.mjs'
 
 const FILE = fileURLToPath(import.meta.url)
 const SETTLE_MS = 1000
@@ -160,10 +160,7 @@ export function overlaps(spans) {
  * @returns {Promise<Map<string, object>>} the medians of each
  */
 export async function compare(products, { rounds, ...setup }) {
-  const windows = new Map(products.map((product) => [product, []]))
-  for (let round = 0; round < rounds; round++) {
-    for (const product of products) windows.get(product).push(await measure(product, setup))
-  }
+  const windows = await takeTurns(products, rounds, (product) => measure(product, setup))
   return mapValues(windows, medians)
 }
 

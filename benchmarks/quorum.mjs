@@ -1,16 +1,17 @@
 // Measures quorlock and other libraries on three independent servers. It writes its section of RESULTS.md, and copies the
-// locks per second into the table and the chart of the README.
+// locks per second into the README.
 
 import { Cluster } from '../testbed/cluster.js'
-import { writeRateChart } from './chart.mjs'
 import { measureCrowd } from './crowd.mjs'
 import { measureDistinct } from './distinct.mjs'
-import { FENCED, libraries, titleOf } from './libraries.mjs'
-import { textTable, thousands } from './measurements.mjs'
+import { FENCED, libraries, OURS, PLAIN, titleOf } from './libraries.mjs'
+import { median, textTable, thousands, withQuartiles } from './measurements.mjs'
 import { delayNetwork } from './network.mjs'
 import { COMMANDS, compare, shown } from './processes.mjs'
 import { describeMachine, describeRun, tableOf, writeReadme, writeSection } from './results.mjs'
 
+/** The README's call and the plain one differ only where the lock is all that a process does. */
+const CONTENDERS = [OURS, PLAIN, ...libraries.slice(1)]
 const MANY = 512
 const BUYERS = 200
 const SHOPS = 4
@@ -19,15 +20,15 @@ const HOLD_MS = 20
 export async function benchQuorum({ isQuick }) {
   const settings = isQuick
     ? { distinct: { rounds: 1, windowMs: 200 }, crowds: 1, competing: { counts: [2], seconds: 1 } }
-    : { distinct: { rounds: 7, windowMs: 1000 }, crowds: 3, competing: { counts: [4, 48], seconds: 6 } }
+    : { distinct: { rounds: 21, windowMs: 400 }, crowds: 3, competing: { counts: [4, 48], seconds: 6 } }
 
   const machine = describeMachine(libraries.slice(1))
   const cluster = await Cluster.start()
-  const single = await measureDistinct(libraries, cluster.urls, 1, settings.distinct)
-  const many = await measureDistinct([...libraries, FENCED], cluster.urls, MANY, settings.distinct)
+  const single = await measureDistinct(CONTENDERS, cluster.urls, 1, settings.distinct)
+  const many = await measureDistinct([...CONTENDERS, FENCED], cluster.urls, MANY, settings.distinct)
   const network = await delayNetwork(cluster)
-  const delayedSingle = await measureDistinct(libraries, network.urls, 1, settings.distinct)
-  const delayedMany = await measureDistinct(libraries, network.urls, MANY, settings.distinct)
+  const delayedSingle = await measureDistinct(CONTENDERS, network.urls, 1, settings.distinct)
+  const delayedMany = await measureDistinct(CONTENDERS, network.urls, MANY, settings.distinct)
   await network.stop()
   await cluster.stop()
   const crowd = await measureCrowd(libraries, settings.crowds, {
@@ -46,49 +47,55 @@ export async function benchQuorum({ isQuick }) {
   const row = (title, cellOf) => [title, ...libraries.map(cellOf)]
   const sale = `${BUYERS} buyers, ${SHOPS} processes`
   const delay = `network delay of ${network.roundTripMs.toFixed(1)} ms`
-  const throughput = [
-    row('', titleOf),
-    row('locks per second, one at a time', (id) => thousands(single.get(id))),
-    row(`locks per second, ${MANY} at once`, (id) => thousands(many.get(id))),
-    row(`locks per second, one at a time, ${delay}`, (id) => thousands(delayedSingle.get(id))),
-    row(`locks per second, ${MANY} at once, ${delay}`, (id) => thousands(delayedMany.get(id))),
+  const tableOfRates = (format) => [
+    ['locks per second', ...CONTENDERS.map(titleOf)],
+    ...[
+      ['one at a time', single],
+      [`${MANY} at once`, many],
+      [`one at a time, ${delay}`, delayedSingle],
+      [`${MANY} at once, ${delay}`, delayedMany],
+    ].map(([title, rates]) => [title, ...CONTENDERS.map((id) => format(rates.get(id)))]),
   ]
-  // The other rows need the explanations in RESULTS.md, so the README leaves them out.
-  const table = [
-    ...throughput,
+  // These rows need the explanations in RESULTS.md, so the README leaves them out.
+  const contention = [
+    row('one key', titleOf),
     row(`${sale}: refused`, (id) => thousands(crowd.get(id).refused)),
     row(`${sale}: all served after`, (id) => `${crowd.get(id).seconds.toFixed(1)} s`),
     row(`Redis commands per lock, ${counts.join(' and ')} processes`, (id) =>
       competing.map((found) => shown(found.get(id)[COMMANDS])).join(', '),
     ),
   ]
+  const tables = [tableOfRates((rates) => withQuartiles(rates, thousands)), contention]
   console.log(
-    `\n${textTable(table)}\nquorlock with fencing, ${MANY} at once: ${thousands(many.get(FENCED))} locks per second`,
+    `\n${tables.map(textTable).join('\n\n')}\nquorlock with fencing, ${MANY} at once: ${thousands(median(many.get(FENCED)))} locks per second`,
   )
   if (!isQuick) {
     writeResults({
-      table,
+      tables,
       machine,
       settings,
       holdMs: HOLD_MS,
       many: MANY,
-      fenced: many.get(FENCED),
+      fenced: median(many.get(FENCED)),
       roundTripMs: network.roundTripMs,
     })
-    writeReadme('Performance', throughput)
-    writeRateChart({ many, machine, callers: MANY })
-    console.log('written: benchmarks/RESULTS.md, the comparison in README.md, docs/bench.svg')
+    writeReadme(
+      'Locks per second',
+      tableOfRates((rates) => thousands(median(rates))),
+    )
+    console.log('written: benchmarks/RESULTS.md, the comparison in README.md')
   }
 }
 
-function writeResults({ table, machine, settings, holdMs, many, fenced, roundTripMs }) {
+function writeResults({ tables, machine, settings, holdMs, many, fenced, roundTripMs }) {
   const { distinct, crowds, competing } = settings
   writeSection('Three independent servers', [
-    'Each library locks on three Redis servers with its default retry settings.',
-    tableOf(table),
+    "Each library locks on three Redis servers with its default retry settings. quorlock runs the README's call, with " +
+      '`RedlockService` and a function that checks its `signal`. *Plain* is a `Redlock` whose function ignores the signal.',
+    ...tables.map(tableOf),
     [
       `- **Locks per second:** each call acquires and releases a key of its own, so nobody waits. The numbers are medians of ` +
-        `${distinct.rounds} windows of ${distinct.windowMs / 1000} s, interleaved between the libraries. With ${many} calls at ` +
+        `${distinct.rounds} windows of ${distinct.windowMs / 1000} s, with their quartiles in brackets. The libraries take turns in rotating order. With ${many} calls at ` +
         "once, the other libraries use ioredis's auto-pipelining, which is off by default and makes them faster.",
       `- **With a network delay:** the same, through proxies that make each round trip take ${roundTripMs.toFixed(1)} ms, as it ` +
         'might between availability zones. The proxies use the same cores as the clients.',

@@ -47,11 +47,12 @@ export function describeMachine(others) {
     cpu: cpus()[0].model.trim(),
     cores: cpus().length,
     load: loadavg()[0],
+    node: `Node.js ${process.versions.node}`,
     redis: /v=(\S+)/.exec(getVersionLine())[1],
     versions: [`quorlock ${ours}`, ...[...others, 'ioredis-6'].map(getPeerVersion)],
   }
 }
 
-export const describeRun = ({ date, commit, cpu, cores, load, redis, versions }) =>
-  `Measured on ${date} at commit ${commit}, with ${versions.join(', ')}, Node ${process.version} and Redis ${redis} without persistence, on ${cores} cores ` +
+export const describeRun = ({ date, commit, cpu, cores, load, node, redis, versions }) =>
+  `Measured on ${date} at commit ${commit}, with ${versions.join(', ')}, ${node} and Redis ${redis} without persistence, on ${cores} cores ` +
   `(${cpu}, load ${load.toFixed(1)} before the run).`

@@ -124,6 +124,7 @@ function writeResults({ table, machine, settings }) {
       '- **µs per lock:** the CPU time of the busiest shard, as `INFO` reports it, divided by the locks of the whole cluster. Each ' +
         'process keeps the given number of calls in flight. A call acquires and releases a new key, so nobody waits. The numbers are medians of ' +
         `${settings.rounds} interleaved windows of ${settings.windowMs / 1000} s. The shards have no replicas.`,
+      "- **quorlock** is a plain `Redlock` here, and not the README's `RedlockService`. Both send the same commands.",
       `- **redlock** uses ioredis's cluster client. With ${BUSY.callers} calls at once, it uses auto-pipelining, which is off by default.`,
       `- **Share of the commands:** what the busiest shard executed, with ${describeLoad(FLEET)}. Commands that scripts run count too.`,
       '- **Connections:** those to all shards together, while nobody waits for a lock.',

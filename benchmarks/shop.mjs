@@ -1,18 +1,19 @@
-// One server process of orders.mjs: a NestJS application that is the same for every library, except for the lock.
+// One server process of orders.mjs: a NestJS application that is the same for every contender, except for the lock.
 
 import 'reflect-metadata'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Body, Controller, Module, Post } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
+import { RedlockModule, RedlockService } from '../dist/nestjs/index.js'
 import { peers } from '../testbed/peers.js'
 import { serveTasks } from './forked.mjs'
-import { openLibrary } from './libraries.mjs'
+import { lockAsInReadme, NO_LOCK, OURS, openLibrary } from './libraries.mjs'
 
-/** Resolves with the URL of the endpoint. */
+/** Resolves with the port of the endpoint. */
 async function listen(id, { databaseUrl, products, workMs, ...lockOptions }) {
   const database = new peers.ioredis6.api.Redis(databaseUrl)
   const productOf = (buyer) => buyer % products
-  const withLock = await openLibrary(id, { ...lockOptions, keyOf: (buyer) => `lock:product:${productOf(buyer)}` })
+  const keyOf = (buyer) => `lock:product:${productOf(buyer)}`
 
   /** Reads and writes in two steps, so without a lock two orders get the same item. */
   async function sell(product) {
@@ -34,11 +35,19 @@ async function listen(id, { databaseUrl, products, workMs, ...lockOptions }) {
   Body('buyer')(prototype, 'order', 0)
   Post()(prototype, 'order', Object.getOwnPropertyDescriptor(prototype, 'order'))
   Controller('orders')(OrdersController)
-  Module({ controllers: [OrdersController] })(ShopModule)
-
+  const imports = id === OURS ? [RedlockModule.forRoot({ nodes: lockOptions.nodes })] : []
+  Module({ imports, controllers: [OrdersController] })(ShopModule)
   const app = await NestFactory.create(ShopModule, { logger: ['error'] })
+
+  function openLock() {
+    if (id === NO_LOCK) return (_buyer, held) => held().then(() => 0)
+    if (id === OURS) return lockAsInReadme(app.get(RedlockService), { ...lockOptions, keyOf })
+    return openLibrary(id, { ...lockOptions, keyOf })
+  }
+  const withLock = await openLock()
+
   await app.listen(0, '127.0.0.1')
-  return `${await app.getUrl()}/orders`
+  return app.getHttpServer().address().port
 }
 
 await serveTasks({ listen })
