@@ -120,7 +120,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   #isFlushScheduled = false
   /** All calls of a turn share this start time, because reading the clock for each call would be too slow. */
   #turnStartedAt = 0
-  readonly #runScheduledFlush = () => this.#flush()
+  readonly #runScheduledFlush = () => this.flush()
   readonly #handleReport: (report: Report) => void
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
@@ -694,7 +694,9 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#clock.defer(this.#runScheduledFlush)
   }
 
-  #flush(): void {
+  flush(): void {
+    if (!this.#isFlushScheduled) return
+
     this.#isFlushScheduled = false
     if (this.#isClosed) return
 

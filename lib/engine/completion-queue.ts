@@ -39,6 +39,8 @@ export interface Recipient {
   readonly isCollectable: boolean
   /** Handles the completion that starts at `fields[offset]`. It must not run user code (see `afterBatch`). */
   dispatch(fields: Int32Array, offset: number): void
+  /** Sends the queued calls, if there are any. */
+  flush(): void
   /** For the exit of the process: releases all locks, and blocks until the nodes have replied. */
   shutDown(timeoutMs: number): void
 }
@@ -234,7 +236,10 @@ export class CompletionQueue {
     }
   }
 
-  /** Undoes {@link retain} for the clients that are still idle after {@link IDLE_MICROTASKS}. */
+  /**
+   * Undoes {@link retain} for the clients that are still idle after {@link IDLE_MICROTASKS}. The others have usually
+   * answered their last completion with a new call, as a loop does. That call has no company to wait for, and is sent now.
+   */
   #checkIdle(): void {
     this.#microtasksUntilIdle -= 1
     if (this.#microtasksUntilIdle > 0) {
@@ -246,6 +251,7 @@ export class CompletionQueue {
     for (const route of this.#busyRoutes) {
       if (route.pending > 0) {
         needsEventLoop ||= route.keepsAlive
+        route.client?.flush()
         continue
       }
 
