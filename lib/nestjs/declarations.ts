@@ -11,8 +11,7 @@ export interface BaseDeclaration {
   decorator: string
   /** Names the decorated method or class in messages, as in `OrdersService.place`. */
   where: string
-  /** The name of the Redlock instance. */
-  name: string
+  redlockName: string
   /** Undefined stands for the `defaultTtl` of the instance. */
   ttl: number | undefined
   /** Returns the current value of `WithLock.enabled`. */

@@ -22,7 +22,7 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
    *
    * @default 'default'
    */
-  name?: string | undefined
+  redlockName?: string | undefined
 
   /**
    * A function that receives the method's arguments, and returns a signal that ends the wait for the lock.

@@ -239,7 +239,7 @@ export function validateTtls(
   const shortTtls: string[] = []
 
   for (const declaration of listDeclarations(container)) {
-    if (declaration.name !== name) continue
+    if (declaration.redlockName !== name) continue
 
     const { where } = declaration
     const ttl = resolveTtl(declaration, redlock)
@@ -263,9 +263,9 @@ export function validateTtls(
  * tick. A test that only calls `compile()` is not affected, because Nest calls no lifecycle hooks then.
  */
 export function validateDeclarations(container: ModulesContainer): void {
-  for (const { decorator, name, where, isEnabled } of listDeclarations(container)) {
-    if (isEnabled() && !hasProvider(container, name)) {
-      throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(name)}`)
+  for (const { decorator, redlockName, where, isEnabled } of listDeclarations(container)) {
+    if (isEnabled() && !hasProvider(container, redlockName)) {
+      throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(redlockName)}`)
     }
   }
 
@@ -303,7 +303,7 @@ function validateProviders(container: ModulesContainer): void {
   if (validatedContainers.has(container)) return
 
   const enabled = listDeclarations(container).filter(({ isEnabled }) => isEnabled())
-  for (const name of new Set(enabled.map(({ name }) => name))) validateSingleInstance(container, name)
+  for (const name of new Set(enabled.map(({ redlockName }) => redlockName))) validateSingleInstance(container, name)
   validatedContainers.add(container)
 }
 

@@ -30,7 +30,7 @@ export interface LeaderElectionOptions {
    *
    * @default 'default'
    */
-  name?: string | undefined
+  redlockName?: string | undefined
 }
 
 /** The election of each decorated class, by the prototype of that class. */
@@ -71,11 +71,14 @@ export function LeaderElection(
   options: LeaderElectionOptions = {},
 ): (type: abstract new (...args: AnyArgs) => LeadershipHooks) => void {
   validateKey(key, `key of ${DECORATOR}`)
-  validateKnownOptions(`options of ${DECORATOR}`, validateObject(`options of ${DECORATOR}`, options), ['ttl', 'name'])
+  validateKnownOptions(`options of ${DECORATOR}`, validateObject(`options of ${DECORATOR}`, options), [
+    'ttl',
+    'redlockName',
+  ])
 
-  const { ttl, name = DEFAULT_NAME } = options
+  const { ttl, redlockName = DEFAULT_NAME } = options
   if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
-  validateInstanceName(name)
+  validateInstanceName(redlockName, 'redlockName')
 
   return (type) => {
     if (typeof type !== 'function') throw invalidArgType(`the target of ${DECORATOR}`, 'be a class', type)
@@ -86,7 +89,7 @@ export function LeaderElection(
       where: type.name,
       key,
       ttl,
-      name,
+      redlockName,
       isEnabled: isLockingEnabled,
     }
     elections.set(type.prototype, election)
@@ -124,7 +127,7 @@ function findCandidates(container: ModulesContainer, name: string): Map<Leadersh
   for (const { providers, controllers } of container.values()) {
     for (const provider of [...providers.values(), ...controllers.values()]) {
       const election = findElection(provider.instance)
-      if (election?.name !== name || !election.isEnabled()) continue
+      if (election?.redlockName !== name || !election.isEnabled()) continue
 
       const { where } = election
       if (provider.isTransient || !provider.isDependencyTreeStatic()) {

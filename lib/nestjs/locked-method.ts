@@ -30,7 +30,7 @@ import { DEFAULT_NAME, validateInstanceName } from './tokens'
 type Method<Result = unknown> = (this: object, ...args: unknown[]) => Result
 
 /** The validated arguments of a decorator. */
-interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'name' | 'ttl'> {
+interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'redlockName' | 'ttl'> {
   /** Undefined if a function computes the key for each call. */
   fixedKey: LockKey | undefined
   getKey: Method<LockKey>
@@ -51,7 +51,7 @@ interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
  */
 const CALL_OPTIONS = allowedOptions('withLock').filter((name) => name !== 'signal' && name !== 'ticket')
 
-const DECORATOR_OPTIONS = ['ttl', 'name', 'signal', ...CALL_OPTIONS]
+const DECORATOR_OPTIONS = ['ttl', 'redlockName', 'signal', ...CALL_OPTIONS]
 
 /** Where `@UseInterceptors` lists the interceptors of a method, in Nest 10, 11 and 12. */
 const INTERCEPTORS_METADATA = '__interceptors__'
@@ -74,15 +74,15 @@ export function parseDecoratorArguments(
   validateObject(`options of ${decorator}`, options, 'be an object like { ttl: 5000 }')
   validateKnownOptions(`options of ${decorator}`, options, DECORATOR_OPTIONS)
 
-  const { ttl, name = DEFAULT_NAME, signal, ...callOptions } = options
+  const { ttl, redlockName = DEFAULT_NAME, signal, ...callOptions } = options
   if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
   validateCallOptions(callOptions, CALL_OPTIONS)
-  validateInstanceName(name)
+  validateInstanceName(redlockName, 'redlockName')
   if (signal !== undefined) validateFunction('signal', signal, "be a function of the method's arguments")
 
   return {
     decorator,
-    name,
+    redlockName,
     ttl,
     fixedKey: typeof key === 'function' ? undefined : key,
     // The decorator's public signature has checked that the function takes the arguments of the method.
@@ -93,7 +93,7 @@ export function parseDecoratorArguments(
 }
 
 export function createLockDecorator(args: DecoratorArguments, behavior: DecoratorBehavior) {
-  const { decorator, name, ttl, fixedKey, callOptions } = args
+  const { decorator, redlockName, ttl, fixedKey, callOptions } = args
   const { isOncePerTick, isEnabled } = behavior
 
   return (target: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
@@ -121,7 +121,7 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
       decorator,
       where,
       property,
-      name,
+      redlockName,
       key: fixedKey,
       ttl,
       wait: callOptions.wait,
@@ -163,12 +163,12 @@ function createWrapper(
   decoratorArguments: DecoratorArguments,
   { lockMethod, isOncePerTick, isEnabled }: DecoratorBehavior,
 ): Method<Promise<unknown>> {
-  const { decorator, name, getKey, getSignal, callOptions } = decoratorArguments
+  const { decorator, redlockName, getKey, getSignal, callOptions } = decoratorArguments
 
   return async function (...args) {
     if (!isEnabled()) return method.apply(this, args)
 
-    const redlock = resolveRedlock(this, name, `${decorator} on ${where}`)
+    const redlock = resolveRedlock(this, redlockName, `${decorator} on ${where}`)
 
     const ttl = resolveTtl(decoratorArguments, redlock)
     let hasStarted = false

@@ -9,7 +9,7 @@ import { createLockDecorator, parseDecoratorArguments } from './locked-method'
 import { isLockingEnabled, type WithLockDecorator } from './with-lock.decorator'
 
 const DECORATOR = '@OncePerTick()'
-const KNOWN_OPTIONS = ['ttl', 'wait', 'maxHold', 'name']
+const KNOWN_OPTIONS = ['ttl', 'wait', 'maxHold', 'redlockName']
 
 /** One day. */
 const DEFAULT_MAX_HOLD_MS = 86_400_000
@@ -45,7 +45,7 @@ export interface OncePerTickOptions {
    *
    * @default 'default'
    */
-  name?: string | undefined
+  redlockName?: string | undefined
 }
 
 /**
@@ -77,10 +77,10 @@ export function OncePerTick<Args extends AnyArgs>(
   validateObject(`options of ${DECORATOR}`, options, 'be an object like { ttl: 30_000 }')
   validateKnownOptions(`options of ${DECORATOR}`, options, KNOWN_OPTIONS)
 
-  const { ttl, name, wait, maxHold = DEFAULT_MAX_HOLD_MS } = options
+  const { ttl, redlockName, wait, maxHold = DEFAULT_MAX_HOLD_MS } = options
   if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
   if (wait !== undefined) validateInteger('wait', wait, 0, (ttl ?? MAX_TTL_MS) - 1, { maxName: 'less than ttl' })
 
-  const args = parseDecoratorArguments(DECORATOR, key, { ttl, name, wait, maxHold, holdForTtl: true })
+  const args = parseDecoratorArguments(DECORATOR, key, { ttl, redlockName, wait, maxHold, holdForTtl: true })
   return createLockDecorator(args, { lockMethod: 'tryWithLock', isOncePerTick: true, isEnabled: isLockingEnabled })
 }

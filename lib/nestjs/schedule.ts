@@ -145,7 +145,7 @@ export function validateJobs(methods: TickMethod[]): void {
   const jobsByName = new Map<string, string>()
 
   for (const { declaration, provider, ownPrototype, prototype } of methods) {
-    const { property, key, name } = declaration
+    const { property, key, redlockName } = declaration
     const method = getMethod(ownPrototype, property)
     const schedulerType = getSchedulerType(method)
     const isOverridden = method !== getMethod(prototype, property)
@@ -175,7 +175,7 @@ export function validateJobs(methods: TickMethod[]): void {
     // A key that a function computes for each call cannot be compared in advance.
     if (key === undefined) continue
 
-    const otherJob = getOrInsert(jobsByKey, JSON.stringify([name, key]), where)
+    const otherJob = getOrInsert(jobsByKey, JSON.stringify([redlockName, key]), where)
     if (otherJob !== where) {
       const hint = 'Give each job its own key'
       throw new Error(

@@ -25,7 +25,7 @@ export const getOptionsFactoryToken = (name: string): string => `RedlockOptionsF
 
 export const getLifecycleToken = (name: string): string => `RedlockLifecycle_${name}`
 
-export function validateInstanceName(name: unknown): asserts name is string {
-  if (typeof name !== 'string') throw invalidArgType('name', 'be a string', name)
-  if (name === '') throw invalidArgValue('name', 'not be empty', name)
+export function validateInstanceName(name: unknown, option = 'name'): asserts name is string {
+  if (typeof name !== 'string') throw invalidArgType(option, 'be a string', name)
+  if (name === '') throw invalidArgValue(option, 'not be empty', name)
 }

@@ -53,8 +53,8 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  *
  * The method uses the Redlock of the application that created its object, or else that of the only running application.
  * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. Without a Redlock, the method
- * rejects and does not run. {@link RedlockModule} keeps the application from starting if no instance has this `name`, or
- * if the `ttl` is above its `maxTtl`, and it warns of a `ttl` below 1000.
+ * rejects and does not run. {@link RedlockModule} keeps the application from starting if no instance has its
+ * `redlockName`, or if the `ttl` is above its `maxTtl`, and it warns of a `ttl` below 1000.
  *
  * @param key What to lock, or a function that computes it from the method's arguments and `this`. Either declare the
  * types of that function's parameters, or name the method, as in `@WithLock<OrdersService['place']>`. If the function

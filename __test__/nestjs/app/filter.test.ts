@@ -49,7 +49,7 @@ class HttpOrders {
     return { id, amount: body.amount, key: currentLock()?.key }
   }
 
-  @WithLock('lock:elsewhere', { ttl: 5000, wait: 0, name: 'unavailable' })
+  @WithLock('lock:elsewhere', { ttl: 5000, wait: 0, redlockName: 'unavailable' })
   @Get('unavailable')
   async unavailable() {}
 

@@ -208,12 +208,12 @@ for (const [name, Locked] of Object.entries({
 
 @Injectable()
 class Reports {
-  @WithLock('lock:elsewhere', { ttl: 999, name: 'reports' })
+  @WithLock('lock:elsewhere', { ttl: 999, redlockName: 'reports' })
   async report() {
     return currentLock()?.key
   }
 
-  @OncePerTick('lock:once', { ttl: 30, name: 'reports' })
+  @OncePerTick('lock:once', { ttl: 30, redlockName: 'reports' })
   async once() {}
 }
 
@@ -258,7 +258,7 @@ test('@WithLock throws for invalid options as soon as the class is declared', ()
   assert.throws(decorateWith('key', { ttl: 1000, wait: -1 }), /wait must/)
   assert.throws(decorateWith('key', { ttl: 1000, holdForTtl: 'keep' }), /holdForTtl must be /)
   assert.throws(decorateWith('key', { ttl: 1000, signal: AbortSignal.abort() }), /signal must be a function/)
-  assert.throws(decorateWith('key', { ttl: 1000, name: 1 }), /name must be a string/)
+  assert.throws(decorateWith('key', { ttl: 1000, redlockName: 1 }), /redlockName must be a string/)
   assert.throws(decorateWith('key', { ttl: 1000, deferRelease: true }), /deferRelease must be a function/)
   assert.throws(decorateWith('key', { ttl: 1000, shared: true, limit: 2 }), /limit must be absent with shared: true/)
   // biome-ignore lint/suspicious/noExplicitAny: as decorators are called
