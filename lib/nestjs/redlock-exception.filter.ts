@@ -208,6 +208,9 @@ function sendRpcError(args: unknown[], body: ErrorBody, error: LockError): Obser
   if (!args.some(isGrpcCall)) return throwError(() => createErrorMessage(body, error))
 
   const status = { code: body === CONFLICT ? GRPC_ABORTED : GRPC_UNAVAILABLE, message: body.message }
+  // Nest 10 and 11 crash if a duplex method fails after its client's last request, unless the error says "cancelled".
+  Object.defineProperty(status, 'toString', { value: () => 'cancelled for lack of a lock' })
+
   const [call, callback] = args
   if (!isGrpcCall(call)) return throwError(() => status)
 

@@ -32,7 +32,8 @@ const proto = `
     rpc DuplexCall (stream Item) returns (stream Item);
   }`
 
-const Locked = () => WithLock('lock:secret', { ttl: 5000, wait: 0 })
+/** The wait lets a client finish its stream of requests before it is refused, as a round trip to Redis would. */
+const Locked = () => WithLock('lock:secret', { ttl: 5000, wait: 100 })
 
 @Controller()
 class Stock {
