@@ -32,7 +32,7 @@ export const {
   WithLock,
   TryWithLock,
   currentLock,
-  OncePerTick,
+  DistributedCron,
   LeaderElection,
   RequestSignal,
   RedlockExceptionFilter,

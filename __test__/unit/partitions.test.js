@@ -8,7 +8,6 @@ const { Router } = require('../../dist/engine/router')
 const { openCompletionQueue } = require('../../dist/engine/completion-queue')
 const { Emitter } = require('../../dist/events/emitter')
 const { parseOptions } = require('../../dist/options/options')
-const { CLAIM } = require('../../dist/runtime/symbols')
 const { PARTITION_TAGS, getPartition, getPartitionPrefix } = require('../../dist/storage/partitions')
 const { TestRedlock } = require('../../dist/testing')
 const { createRedlock, Redlock } = require('../helpers/quorlock')
@@ -69,13 +68,6 @@ describe('the option sharded', () => {
 
       for (const method of ['acquire', 'tryAcquire']) await assert.rejects(redlock[method](keys, 5000), refusal)
       await assert.rejects(redlock.withLock(keys, 5000, assert.fail), refusal)
-      await assert.rejects(
-        redlock[CLAIM](
-          keys.map((key) => `${key}:quorlock:tick:1`),
-          5000,
-        ),
-        refusal,
-      )
       assert.throws(() => redlock.createLock(keys), refusal)
       assert.equal(await redlock.withLock(['{a}:1', 'b:{a}'], 5000, () => 'done'), 'done')
       assert.equal(await redlock.withLock(['old', '{old}:new'], 5000, () => 'done'), 'done')

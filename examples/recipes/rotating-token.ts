@@ -2,9 +2,9 @@
 // docs/recipes/token-refresh.md explains how it works.
 
 import { Injectable, UnauthorizedException } from '@nestjs/common'
-import { Cron } from '@nestjs/schedule'
 import type { Lock } from 'quorlock'
-import { OncePerTick, RedlockService } from 'quorlock/nestjs'
+import { RedlockService } from 'quorlock/nestjs'
+import { DistributedCron } from 'quorlock/nestjs/schedule'
 import { DataSource } from 'typeorm'
 
 export abstract class OAuthClient {
@@ -51,8 +51,7 @@ export class RotatingTokens {
   }
 
   /** Repeats refreshes that were cut short, within the grace period. */
-  @Cron('*/5 * * * * *')
-  @OncePerTick('lock:cron:tokens', { ttl: 4000 })
+  @DistributedCron('*/5 * * * * *', { name: 'tokens', ttl: 4000 })
   async finishRefreshes() {
     const marked: { tenant: string }[] = await this.db.query('SELECT tenant FROM connections WHERE refreshing')
     await Promise.all(marked.map(({ tenant }) => this.accessToken(tenant).catch(console.error)))

@@ -526,7 +526,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /** @internal */
-  [CLAIM](keys: string[], ttl: number, guardedTtl: number): Promise<boolean> {
-    return claim(this.#context, keys, ttl, guardedTtl)
+  [CLAIM](key: string, ttl: number, guardedTtl: number): Promise<boolean> {
+    return claim(this.#context, key, ttl, guardedTtl)
   }
 }

@@ -7,7 +7,6 @@ import { isContention } from '../errors/classes'
 import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
 import type { Grant, LockCallback } from '../lock/source'
-import { validateSameGroup } from '../options/keys'
 import { DEFAULT_HOLD_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
@@ -40,16 +39,14 @@ export function withLock<T>(
 }
 
 /**
- * Takes the keys for the whole of `ttl`, and resolves with false if somebody else has them. The keys are this
- * package's own, so only their group is validated, and `maxTtl` does not apply to them. Restarted nodes grant them
- * as soon as they would grant a lock with `guardedTtl`.
+ * Takes the key for the whole of `ttl`, and resolves with false if somebody else has it. The key is this package's own,
+ * so it is not validated, and `maxTtl` does not apply to it. Restarted nodes grant it as soon as they would grant a lock
+ * with `guardedTtl`.
  */
-export async function claim(context: CallContext, keys: string[], ttl: number, guardedTtl: number): Promise<boolean> {
-  if (context.settings.sharded) validateSameGroup(keys)
-
+export async function claim(context: CallContext, key: string, ttl: number, guardedTtl: number): Promise<boolean> {
   const options = { hasOwnWait: false, retry: null, signal: null, renew: false }
   const holdOptions = { ...DEFAULT_HOLD_OPTIONS, holdForTtl: true }
-  const request: LockRequest = { method: 'tryWithLock', key: keys, keys, ttl, guardedTtl, ...options, holdOptions }
+  const request: LockRequest = { method: 'tryWithLock', key, keys: null, ttl, guardedTtl, ...options, holdOptions }
 
   return (await runWithLock(context, request, () => true)) === true
 }

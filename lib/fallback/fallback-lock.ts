@@ -96,8 +96,8 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
    *
    * @internal
    */
-  override [CLAIM](keys: string[], ttl: number, guardedTtl: number): Promise<boolean> {
-    return this.#primary[CLAIM](keys, ttl, guardedTtl)
+  override [CLAIM](key: string, ttl: number, guardedTtl: number): Promise<boolean> {
+    return this.#primary[CLAIM](key, ttl, guardedTtl)
   }
 }
 

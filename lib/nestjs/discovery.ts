@@ -5,18 +5,17 @@
 // also finds the mocks of a testing module. In the other direction, each decorator leaves a declaration on its class,
 // so that the application can find all of them at start-up and reject those that could never work.
 
-import { Inject, Optional } from '@nestjs/common'
+import { Inject, type InjectionToken, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
-import { SUSPICIOUS_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
+import { SUSPICIOUS_TTL_MS, validateTtl } from '../errors/validate'
 import { DEFAULT_TTL_MS } from '../options/options'
 import type { Redlock } from '../redlock'
 import { DEFAULT_TTL, TARGET, unwrapProxy } from '../runtime/symbols'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
-import type { BaseDeclaration, Declaration, LockedMethod, TickMethod } from './declarations'
+import type { BaseDeclaration, Declaration, Job } from './declarations'
 import type { WriteLog } from './logger'
 import { RedlockService } from './redlock.service'
-import { validateJobName, validateJobs } from './schedule'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
 
 /**
@@ -55,9 +54,6 @@ export const runningApplications = new Set<WeakRef<ModulesContainer>>()
 
 /** The Redlocks of the applications that have begun to shut down. */
 export const closing = new WeakSet<object>()
-
-/** The Redlocks whose applications only finish their running work, and so begin no new tick. */
-export const finishing = new WeakSet<object>()
 
 /**
  * Makes Nest inject its container into the objects of a class. The property is not enumerable, so logs and tests do not
@@ -146,10 +142,17 @@ function getRunningContainers(): ModulesContainer[] {
 /** Returns undefined if the instance has no provider, has not been created yet, or is created for each request. */
 function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock | undefined {
   for (const token of getTokens(name)) {
-    for (const { providers } of container.values()) {
-      const instance = providers.get(token)?.instance
-      if (instance) return instance as ProvidedRedlock
-    }
+    const redlock = findInstance<ProvidedRedlock>(container, token)
+    if (redlock) return redlock
+  }
+  return undefined
+}
+
+/** Returns the first object that any module of the application provides under this token. */
+export function findInstance<T>(container: ModulesContainer, token: InjectionToken): T | undefined {
+  for (const { providers } of container.values()) {
+    const instance = providers.get(token)?.instance
+    if (instance) return instance as T
   }
   return undefined
 }
@@ -182,12 +185,10 @@ function missingInstanceMessage(name: string): string {
   )
 }
 
-/** A declaration, with a provider whose class has or inherits it, and the prototype that it was made on. */
+/** A declaration, with a provider whose class has or inherits it. */
 interface ProviderDeclaration {
   declaration: Declaration
   provider: InstanceWrapper
-  ownPrototype: object
-  prototype: object
 }
 
 const getClassPrototype = ({ metatype }: InstanceWrapper): object | undefined => metatype?.prototype
@@ -205,13 +206,10 @@ function* walkDeclarations(
 ): Generator<ProviderDeclaration> {
   for (const { providers, controllers } of container.values()) {
     for (const provider of [...providers.values(), ...controllers.values()]) {
-      const ownPrototype = getPrototype(provider)
-      let prototype = ownPrototype
+      let prototype = getPrototype(provider)
 
-      while (ownPrototype && prototype && DECLARATIONS in prototype) {
-        for (const declaration of getOwnDeclarations(prototype as Decorated)) {
-          yield { declaration, provider, ownPrototype, prototype }
-        }
+      while (prototype && DECLARATIONS in prototype) {
+        for (const declaration of getOwnDeclarations(prototype as Decorated)) yield { declaration, provider }
         prototype = Object.getPrototypeOf(prototype)
       }
     }
@@ -223,12 +221,9 @@ function listDeclarations(container: ModulesContainer): Declaration[] {
   return [...new Set(Array.from(walkDeclarations(container), ({ declaration }) => declaration))]
 }
 
-const isOncePerTick = (declaration: Declaration): declaration is LockedMethod =>
-  declaration.kind === 'method' && declaration.isOncePerTick
-
 /**
- * Throws if a decorator has a `ttl` or a `wait` that this instance would reject, and warns of ttls that were probably
- * meant in seconds. Without this check at start-up, a nightly job would reveal the mistake only at night.
+ * Throws if a decorator has a `ttl` that this instance would reject, and warns of ttls that were probably meant in
+ * seconds. Without this check at start-up, a nightly job would reveal the mistake only at night.
  */
 export function validateTtls(
   container: ModulesContainer,
@@ -243,11 +238,8 @@ export function validateTtls(
 
     const { where } = declaration
     const ttl = resolveTtl(declaration, redlock)
-    const needsWholeTtl = declaration.kind === 'method' && declaration.needsWholeTtl()
+    const needsWholeTtl = declaration.kind === 'method' && declaration.holdForTtl
     validateTtl(ttl, asRealRedlock(redlock)?.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl)
-    if (isOncePerTick(declaration) && declaration.wait !== undefined) {
-      validateInteger(`wait of ${where}`, declaration.wait, 0, ttl - 1, { maxName: 'less than ttl' })
-    }
 
     if (ttl < SUSPICIOUS_TTL_MS) shortTtls.push(`${where} has ${ttl}`)
   }
@@ -259,8 +251,8 @@ export function validateTtls(
 }
 
 /**
- * Keeps an application from starting if a decorator has no Redlock, or if `@OncePerTick` cannot run a job once per
- * tick. A test that only calls `compile()` is not affected, because Nest calls no lifecycle hooks then.
+ * Keeps an application from starting if a decorator has no Redlock, or if a job would never run. A test that only
+ * calls `compile()` is not affected, because Nest calls no lifecycle hooks then.
  */
 export function validateDeclarations(container: ModulesContainer): void {
   for (const { decorator, redlockName, where, isEnabled } of listDeclarations(container)) {
@@ -270,30 +262,52 @@ export function validateDeclarations(container: ModulesContainer): void {
   }
 
   validateProviders(container)
-  validateTickMethods(container)
+  validateJobs(container)
 }
 
 const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
-/** Throws if `@OncePerTick` cannot run a job once per tick. Without RedlockModule, the first tick has to check that. */
-export function validateTickMethods(container: ModulesContainer): void {
+/** Throws if Nest would leave out a job of `@DistributedCron`. Without RedlockModule, the first tick has to check that. */
+export function validateJobs(container: ModulesContainer): void {
   if (containersWithValidJobs.has(container)) return
 
-  validateJobs(listTickMethods(container))
+  const jobsByName = new Map<string, string>()
+
+  for (const { job, provider } of listJobs(container)) {
+    const where = `${getInstancePrototype(provider)?.constructor.name}.${String(job.property)}`
+    if (!provider.isDependencyTreeStatic()) {
+      const hint = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
+      throw new Error(
+        `${job.decorator} on ${where}: Nest runs no job of a class that needs a request-scoped provider. ${hint}`,
+      )
+    }
+
+    const namesake = jobsByName.get(job.name)
+    if (namesake !== undefined) {
+      const hint = 'Give each job its own name, and provide its class only once'
+      throw new Error(
+        `${job.decorator} on ${where}: ${namesake} also has the name ${JSON.stringify(job.name)}. ${hint}`,
+      )
+    }
+    jobsByName.set(job.name, where)
+  }
   containersWithValidJobs.add(container)
 }
 
-/** Throws if a job with `@OncePerTick` needs a name. Nest must have registered its jobs by now. */
-export function validateJobNames(container: ModulesContainer): void {
-  for (const { provider, declaration } of listTickMethods(container)) {
-    validateJobName(container, provider.instance, declaration.property)
-  }
-}
+/** Lists the jobs of each object once, even if it has aliases. A subclass may replace a job by decorating its method again. */
+function* listJobs(container: ModulesContainer): Generator<{ job: Job; provider: InstanceWrapper }> {
+  const seen = new Map<object, Set<PropertyKey>>()
 
-function listTickMethods(container: ModulesContainer): TickMethod[] {
-  return [...walkDeclarations(container, getInstancePrototype)].filter(
-    (found): found is TickMethod => isOncePerTick(found.declaration) && found.declaration.isEnabled(),
-  )
+  for (const { declaration, provider } of walkDeclarations(container, getInstancePrototype)) {
+    if (declaration.kind !== 'job' || !declaration.isEnabled()) continue
+
+    const object = provider.instance ?? provider
+    const properties = seen.get(object) ?? new Set()
+    if (properties.has(declaration.property)) continue
+
+    seen.set(object, properties.add(declaration.property))
+    yield { job: declaration, provider }
+  }
 }
 
 /** The applications that have passed `validateProviders`. */

@@ -5,7 +5,6 @@ export {
   getRedlockToken,
   InjectRedlock,
   LeaderElection,
-  OncePerTick,
   RedlockExceptionFilter,
   RedlockModule,
   RedlockService,

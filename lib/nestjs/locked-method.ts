@@ -1,10 +1,9 @@
-// The machinery that @WithLock, @TryWithLock and @OncePerTick share. Each of them replaces a method with a wrapper that
-// runs it under a lock of the application's Redlock, and that keeps the metadata which other decorators have set.
+// The machinery that @WithLock and @TryWithLock share. Each of them replaces a method with a wrapper that runs it under
+// a lock of the application's Redlock, and that keeps the metadata which other decorators have set.
 //
 // A decorator first validates its arguments with parseDecoratorArguments(), and then passes the result to
 // createLockDecorator().
 
-import type { LockCall } from '../calls/lock-context'
 import { invalidArgType } from '../errors/arguments'
 import { MIN_TTL_MS, validateFunction, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { rejectLazyResult } from '../lock/lazy-result'
@@ -13,17 +12,8 @@ import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/opti
 import type { LockKey, WithLockOptions } from '../types'
 import type { BaseDeclaration } from './declarations'
 import type { WithLockDecoratorOptions } from './decorator-types'
-import {
-  findContainers,
-  getOwnDeclarations,
-  injectContainer,
-  resolveRedlock,
-  resolveTtl,
-  validateTickMethods,
-} from './discovery'
+import { getOwnDeclarations, injectContainer, resolveRedlock, resolveTtl } from './discovery'
 import { callWithLockContext } from './lock-context'
-import { getMethod, getSchedulerType, identifyTrigger } from './schedule'
-import { isShutdown, runOncePerTick } from './ticks'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 
 /** A user's method, or a function that is called with the same `this` and arguments. */
@@ -31,18 +21,14 @@ type Method<Result = unknown> = (this: object, ...args: unknown[]) => Result
 
 /** The validated arguments of a decorator. */
 interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'redlockName' | 'ttl'> {
-  /** Undefined if a function computes the key for each call. */
-  fixedKey: LockKey | undefined
   getKey: Method<LockKey>
   getSignal: Method<AbortSignal | undefined> | undefined
   /** The options that are the same for all calls. */
   callOptions: WithLockOptions
 }
 
-/** How the three decorators differ. */
 interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
   lockMethod: 'withLock' | 'tryWithLock'
-  isOncePerTick: boolean
 }
 
 /**
@@ -84,7 +70,6 @@ export function parseDecoratorArguments(
     decorator,
     redlockName,
     ttl,
-    fixedKey: typeof key === 'function' ? undefined : key,
     // The decorator's public signature has checked that the function takes the arguments of the method.
     getKey: typeof key === 'function' ? (key as Method<LockKey>) : () => key,
     getSignal: signal,
@@ -93,50 +78,57 @@ export function parseDecoratorArguments(
 }
 
 export function createLockDecorator(args: DecoratorArguments, behavior: DecoratorBehavior) {
-  const { decorator, redlockName, ttl, fixedKey, callOptions } = args
-  const { isOncePerTick, isEnabled } = behavior
+  const { decorator, redlockName, ttl, callOptions } = args
+  const { isEnabled } = behavior
+  const holdForTtl = callOptions.holdForTtl === true
 
-  return (target: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
-    // A standard decorator, as opposed to an experimental one, receives a context object as its second argument.
-    if (typeof property === 'object')
-      throw new TypeError(
-        `${decorator} requires "experimentalDecorators": true in tsconfig.json, like the decorators of Nest`,
-      )
-
-    const method: Method | undefined = descriptor?.value
-    const where = `${typeof target === 'function' ? target.name : target?.constructor?.name}.${String(property)}`
-    if (typeof method !== 'function') throw new TypeError(`${decorator} on ${where}: only methods can be decorated`)
-    if (typeof target === 'function') {
-      throw new TypeError(
-        `${decorator} on ${where}: a static method cannot be locked, because Nest injects nothing into it. Use an instance method`,
-      )
-    }
-
+  return (prototype: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
+    const where = validateMethod(decorator, prototype, property, descriptor)
+    const method: Method = descriptor.value
     assertNoInterceptor(method, decorator, where)
 
-    const prototype = target as object
-    injectContainer(prototype)
-    getOwnDeclarations(prototype).push({
+    injectContainer(prototype as object)
+    getOwnDeclarations(prototype as object).push({
       kind: 'method',
       decorator,
       where,
-      property,
       redlockName,
-      key: fixedKey,
       ttl,
-      wait: callOptions.wait,
-      isOncePerTick,
+      holdForTtl,
       isEnabled,
-      // A job of @Cron is protected by the claim of its tick rather than by the ttl.
-      needsWholeTtl: () =>
-        callOptions.holdForTtl === true && !(isOncePerTick && getSchedulerType(getMethod(prototype, property))),
     })
 
-    const wrapper = createWrapper(method, where, property, args, behavior)
+    const wrapper = createWrapper(method, where, args, behavior)
     copyMetadata(method, wrapper)
     descriptor.value = wrapper
     return descriptor
   }
+}
+
+/** Throws unless a decorator has been put on an instance method. Returns the name of that method for messages. */
+export function validateMethod(
+  decorator: string,
+  target: unknown,
+  property: string | symbol,
+  descriptor: PropertyDescriptor | undefined,
+): string {
+  // A standard decorator, as opposed to an experimental one, receives a context object as its second argument.
+  if (typeof property === 'object') {
+    throw new TypeError(
+      `${decorator} requires "experimentalDecorators": true in tsconfig.json, like the decorators of Nest`,
+    )
+  }
+
+  const where = `${typeof target === 'function' ? target.name : target?.constructor?.name}.${String(property)}`
+  if (typeof descriptor?.value !== 'function') {
+    throw new TypeError(`${decorator} on ${where}: only methods can be decorated`)
+  }
+  if (typeof target === 'function') {
+    throw new TypeError(
+      `${decorator} on ${where}: a static method cannot be locked, because Nest injects nothing into it. Use an instance method`,
+    )
+  }
+  return where
 }
 
 /**
@@ -155,13 +147,12 @@ function assertNoInterceptor(method: Method, decorator: string, where: string): 
   )
 }
 
-/** Creates the function that replaces the method. For @OncePerTick, ticks.ts decides whether it takes the lock. */
+/** Creates the function that replaces the method. */
 function createWrapper(
   method: Method,
   where: string,
-  property: string | symbol,
   decoratorArguments: DecoratorArguments,
-  { lockMethod, isOncePerTick, isEnabled }: DecoratorBehavior,
+  { lockMethod, isEnabled }: DecoratorBehavior,
 ): Method<Promise<unknown>> {
   const { decorator, redlockName, getKey, getSignal, callOptions } = decoratorArguments
 
@@ -169,44 +160,17 @@ function createWrapper(
     if (!isEnabled()) return method.apply(this, args)
 
     const redlock = resolveRedlock(this, redlockName, `${decorator} on ${where}`)
-
     const ttl = resolveTtl(decoratorArguments, redlock)
-    let hasStarted = false
+    const key = getKey.apply(this, args)
+    const options = getSignal === undefined ? callOptions : { ...callOptions, signal: getSignal.apply(this, args) }
 
-    try {
-      const key = getKey.apply(this, args)
-      const options = getSignal === undefined ? callOptions : { ...callOptions, signal: getSignal.apply(this, args) }
-      const call: LockCall = { redlock, key, options, where }
-      const runMethod = async (): Promise<unknown> => {
-        hasStarted = true
-        const result = await method.apply(this, args)
-        return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
-      }
-      const runLocked = (overrides?: WithLockOptions) =>
-        callWithLockContext(call, runMethod, (callback) =>
-          redlock[lockMethod](key, ttl, callback, overrides ? { ...options, ...overrides } : options),
-        )
-
-      if (!isOncePerTick) return await runLocked()
-
-      const [container] = findContainers(this)
-      if (container) validateTickMethods(container)
-
-      const trigger = identifyTrigger(container, this, property)
-      return await runOncePerTick(
-        { redlock, key, ttl, where, hasStarted: () => hasStarted, tryWithLock: runLocked },
-        trigger,
-      )
-    } catch (error) {
-      // The method's own errors pass through, even a RedlockClosedError, which may concern another lock.
-      if (hasStarted) throw error
-
-      // Schedulers log every rejection as an error, but a tick that is cut off by the shutdown of its application is
-      // not one.
-      const isScheduled = isOncePerTick || getSchedulerType(getMethod(this, property))
-      if (isScheduled && isShutdown(error, redlock)) return undefined
-      throw error
+    const runMethod = async (): Promise<unknown> => {
+      const result = await method.apply(this, args)
+      return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
     }
+    return await callWithLockContext({ redlock, key, options, where }, runMethod, (callback) =>
+      redlock[lockMethod](key, ttl, callback, options),
+    )
   }
 }
 

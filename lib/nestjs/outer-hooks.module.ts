@@ -11,7 +11,6 @@
 
 import { Module, type OnApplicationBootstrap, type OnModuleDestroy, type Type } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
-import { validateJobNames } from './discovery'
 
 export interface OuterHookListener {
   afterBootstrap(): void
@@ -20,22 +19,14 @@ export interface OuterHookListener {
 
 /** Calls the listeners of one application, of which each of its Redlocks has one. */
 export class OuterHooks implements OnApplicationBootstrap, OnModuleDestroy {
-  readonly #container: ModulesContainer
   readonly #listeners: OuterHookListener[] = []
   #shutdown: Promise<unknown> | undefined
-
-  constructor(container: ModulesContainer) {
-    this.#container = container
-  }
 
   add(listener: OuterHookListener): void {
     this.#listeners.push(listener)
   }
 
   onApplicationBootstrap(): void {
-    // This is the last reason for which the start can fail, because the scheduler registers its jobs in the same hook.
-    validateJobNames(this.#container)
-
     for (const listener of this.#listeners) listener.afterBootstrap()
   }
 
@@ -54,7 +45,7 @@ Module({
       provide: OuterHooks,
       useFactory: (container: ModulesContainer) => {
         setDistance(container, RedlockHooksModule, -Infinity)
-        return new OuterHooks(container)
+        return new OuterHooks()
       },
       inject: [ModulesContainer],
     },

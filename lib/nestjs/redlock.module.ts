@@ -6,7 +6,6 @@
 import { randomUUID } from 'node:crypto'
 import * as nest from '@nestjs/common'
 import {
-  type BeforeApplicationShutdown,
   type DynamicModule,
   type LoggerService,
   Module,
@@ -34,7 +33,6 @@ import type { Candidate } from './candidate'
 import {
   asRealRedlock,
   closing,
-  finishing,
   type ProvidedRedlock,
   runningApplications,
   validateDeclarations,
@@ -258,9 +256,7 @@ function addExceptionFilter(config: ApplicationConfig): void {
  * get their locks for as long as Nest serves requests, but none waits for another holder for longer than
  * `shutdownTimeout`. The Redlock is closed after the last request, and its remaining holders then get that time too.
  */
-class Lifecycle
-  implements OnModuleInit, OnApplicationBootstrap, OuterHookListener, BeforeApplicationShutdown, OnApplicationShutdown
-{
+class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListener, OnApplicationShutdown {
   readonly #name: string
   readonly #redlock: ProvidedRedlock
   readonly #container: ModulesContainer
@@ -303,10 +299,6 @@ class Lifecycle
     asRealRedlock(this.#redlock)?.[BEGIN_SHUTDOWN](this.#shutdownTimeoutMs)
 
     await termsEnded
-  }
-
-  beforeApplicationShutdown(): void {
-    finishing.add(unwrapProxy(this.#redlock))
   }
 
   async onApplicationShutdown(): Promise<void> {

@@ -48,9 +48,6 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  * the old data. Nest runs every interceptor outside the lock, so a transaction that an interceptor or the caller has
  * begun is not covered. For that case, and for a method that returns a stream, there is the option `deferRelease`.
  *
- * A call that the shutdown of the application cuts off rejects, except that those of `@Cron`, `@Interval` and `@Timeout`
- * methods resolve with `undefined`.
- *
  * The method uses the Redlock of the application that created its object, or else that of the only running application.
  * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. Without a Redlock, the method
  * rejects and does not run. {@link RedlockModule} keeps the application from starting if no instance has its
@@ -74,7 +71,7 @@ export function WithLock<Method extends AsyncMethod = UnspecifiedMethod, Args ex
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, false> {
   const args = parseDecoratorArguments('@WithLock()', key, options)
-  return createLockDecorator(args, { lockMethod: 'withLock', isOncePerTick: false, isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'withLock', isEnabled: isLockingEnabled })
 }
 
 export declare namespace WithLock {
@@ -111,5 +108,5 @@ export function TryWithLock<Method extends AsyncMethod = UnspecifiedMethod, Args
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, true> {
   const args = parseDecoratorArguments('@TryWithLock()', key, options)
-  return createLockDecorator(args, { lockMethod: 'tryWithLock', isOncePerTick: false, isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'tryWithLock', isEnabled: isLockingEnabled })
 }

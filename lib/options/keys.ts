@@ -3,7 +3,7 @@
 
 import { argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
 import { describeValue } from '../errors/describe'
-import { getGroup, getUsersKey } from '../storage/partitions'
+import { getGroup } from '../storage/partitions'
 
 /** Marks the keys that this package stores for itself, such as the fences. A user's key must not contain it. */
 export const RESERVED_INFIX = 'quorlock:'
@@ -38,7 +38,7 @@ export function validateLockKey(key: unknown): string[] {
  * same partition are refused too, or a call would work with some ids and fail with others.
  */
 export function validateSameGroup(keys: readonly string[]): void {
-  const [first = '', ...others] = keys.map(getUsersKey)
+  const [first = '', ...others] = keys
   const outsider = others.find((key) => getGroup(key) !== getGroup(first))
   if (outsider === undefined) return
 

@@ -1,6 +1,6 @@
 // What only TypeScript knows about the keys in Redis. The addon exports the names of those that the engine writes.
 
-/** `@OncePerTick` records each scheduled run under the job's key, this infix and the time of the next run. */
+/** `@DistributedCron` records each tick under the job's key, this infix and the time at which it was due. */
 export const TICK_INFIX = ':quorlock:tick:'
 
 /** Matches the error from Redis when the ACL allows a command, but not for this key. */

@@ -71,7 +71,7 @@ export function findHashTag(key: string): string | undefined {
 }
 
 /** The key that a derived key belongs to. Any other key is returned as it is. */
-export function getUsersKey(key: string): string {
+function getUsersKey(key: string): string {
   return key.replace(DERIVED_KEY_SUFFIX, '')
 }
 

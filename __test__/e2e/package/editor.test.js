@@ -10,9 +10,12 @@ const { compilers } = require('../../../testbed/compilers')
 const { openEditor } = require('./editor')
 const { installed, root } = require('./packed')
 
+const SCHEDULE = 'node_modules/@nestjs/schedule'
+
 const imports = `
   import { type NodeOptions, Redlock, type WithLockOptions } from 'quorlock'
-  import { OncePerTick, RedlockModule, WithLock } from 'quorlock/nestjs'
+  import { RedlockModule, WithLock } from 'quorlock/nestjs'
+  import { DistributedCron } from 'quorlock/nestjs/schedule'
   import { PostgresLockProvider } from 'quorlock/postgres'
   import { TestRedlock } from 'quorlock/testing'
   declare const redlock: Redlock
@@ -36,7 +39,7 @@ const calls = {
   connect: 'redlock.connect({ | })',
   close: 'redlock.close({ | })',
   '@WithLock': "class Orders { @WithLock('key', { | }) async place() {} }",
-  '@OncePerTick': "class Orders { @OncePerTick('key', { | }) async place() {} }",
+  '@DistributedCron': "class Jobs { @DistributedCron('* * * * *', { name: 'job', | }) async run() {} }",
   forRoot: 'RedlockModule.forRoot({ | })',
   forRootAsync: 'RedlockModule.forRootAsync({ | })',
   'new TestRedlock': 'new TestRedlock({ | })',
@@ -60,6 +63,8 @@ for (const compiler of compilers) {
     before(async () => {
       const folder = installed()
       fs.symlinkSync(path.join(root, 'node_modules/@types'), path.join(folder, 'node_modules/@types'), 'junction')
+      fs.mkdirSync(path.join(folder, 'node_modules/@nestjs'), { recursive: true })
+      fs.symlinkSync(path.join(root, SCHEDULE), path.join(folder, SCHEDULE), 'junction')
       editor = await openEditor(compiler, folder)
     })
 

@@ -53,10 +53,10 @@ for (const [entry, folders] of Object.entries({
   })
 }
 
-test('quorlock/nestjs loads Nest, but not @nestjs/terminus', () => {
+test('quorlock/nestjs loads Nest, but neither @nestjs/schedule nor @nestjs/terminus', () => {
   const { packages } = loadedBy("require('quorlock/nestjs')")
   assert.ok(packages.includes('@nestjs/common'), packages.join())
-  assert.ok(!packages.includes('@nestjs/terminus'))
+  assert.ok(!packages.includes('@nestjs/schedule') && !packages.includes('@nestjs/terminus'), packages.join())
 })
 
 for (const subpath of Object.keys(require('../../../package.json').exports).filter(
@@ -156,7 +156,6 @@ const names = [
   'WithLock',
   'TryWithLock',
   'currentLock',
-  'OncePerTick',
   'LeaderElection',
   'RequestSignal',
   'RedlockExceptionFilter',

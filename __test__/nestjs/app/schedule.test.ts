@@ -1,18 +1,18 @@
-// Jobs of `@nestjs/schedule`: each tick has one run, whichever replica is late. When an application closes while its jobs wait for a
-// lock, they log no error.
-// Cases from other projects: nestjs/schedule#2053, lukas-krecan/ShedLock#6, lukas-krecan/ShedLock#870, kvz/cronlock#11
+// @DistributedCron with RedlockModule: the checks at start-up, the shutdown, outages and diagnostics. `ticks.test.ts` tests
+// which ticks run.
+// Cases from other projects: nestjs/schedule#2053, lukas-krecan/ShedLock#870, kvz/cronlock#11
 
 import { strict as assert } from 'node:assert'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { type TestContext, test } from 'node:test'
-import { type INestApplicationContext, Inject, type Type } from '@nestjs/common'
+import { Inject, type Provider } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
-import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule'
+import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
 import { Test } from '@nestjs/testing'
 import { type AcquireMessage, Redlock } from 'quorlock'
-import { OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
+import { getRedlockToken, RedlockModule, RedlockService } from 'quorlock/nestjs'
+import { DistributedCron, type DistributedCronOptions } from 'quorlock/nestjs/schedule'
 import {
-  createDeferred,
   failureOf,
   freePort,
   memory,
@@ -25,148 +25,47 @@ import {
   waitFor,
 } from './support.js'
 
-const waitingJobs = new Set<string>()
-const key = (name: string) => () => {
-  waitingJobs.add(name)
-  return 'lock:job'
-}
-const options = { ttl: 1000, wait: 60_000 }
+const DAILY = '0 0 3 * * *'
 
-class Jobs {
-  @Cron('* * * * * *')
-  @OncePerTick(key('once'), { ttl: 60_000, wait: 50_000 })
-  async once() {}
-
-  @Interval(100)
-  @WithLock(key('interval'), options)
-  async interval() {}
-
-  @TryWithLock(key('timeout'), { ...options })
-  @Timeout(0)
-  async timeout(): Promise<void> {}
-
-  @OncePerTick('lock:job', { ttl: 60_000, wait: 50_000 })
-  async ofAnotherScheduler() {}
-
-  @TryWithLock('lock:job', { ...options })
-  async ofNoScheduler(): Promise<void> {}
-}
-
-/** Version 3 of `cron` stops a job whose first tick passes while it is being scheduled. A running job ignores this. */
-function restartCronJobs(app: INestApplicationContext) {
-  for (const job of app.get(SchedulerRegistry).getCronJobs().values()) job.start()
-}
-
-async function startWithWaitingJobs(t: TestContext) {
-  waitingJobs.clear()
-  const logger = new Recorder()
-  const nodes = memory()
-  // Before the first tick, which may come while the application starts.
-  const holder = new Redlock({ nodes })
-  t.after(() => holder.close({ timeout: 0 }))
-  await holder.acquire('lock:job', 60_000)
-  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes })]
-  const app = await NestFactory.createApplicationContext(moduleOf({ imports, providers: [Jobs] }), { logger })
-  t.after(() => app.close())
-  const redlock = app.get(RedlockService, { strict: false })
-  restartCronJobs(app)
-  await waitFor(() => waitingJobs.size === 3, { what: 'each scheduled job waits for its lock' })
-  const errors = () => logger.lines.filter((line) => line.startsWith('error'))
-  return { app, redlock, jobs: app.get(Jobs), errors }
-}
-
-test('scheduled jobs that are waiting for a lock end quietly at shutdown, while ordinary callers get an error', async (t) => {
-  const { app, jobs, errors } = await startWithWaitingJobs(t)
-  const ticks = jobs.ofAnotherScheduler()
-  const refused = assert.rejects(jobs.ofNoScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
-  await app.close()
-  assert.equal(await ticks, undefined)
-  await refused
-  assert.deepEqual(errors(), [])
-})
-
-test('scheduled jobs log errors if the Redlock is closed while the application keeps running', async (t) => {
-  const { redlock, jobs, errors } = await startWithWaitingJobs(t)
-  await redlock.close({ timeout: 0 })
-  await waitFor(() => errors().length >= 3)
-  await assert.rejects(jobs.ofAnotherScheduler(), { code: 'ERR_REDLOCK_CLOSED' })
-})
-
-test('an application whose cron job fires late skips a tick that another has run, even if only one of their keys for the job is the same', async (t) => {
+test('a process whose event loop is blocked while a tick is due skips it if another process has run it', async (t) => {
   const nodes = (await servers(t)).map(({ url }) => url)
   const replicas = [0, 2000].map((busyFor) => ({ busyFor, child: startScript(t, 'busy-replica.js') }))
-  const names = [['lock:digest'], ['lock:publisher:digest', 'lock:digest']]
-  for (const [i, { child }] of replicas.entries()) child.send({ nodes, jobNames: names[i] })
+  for (const { child } of replicas) child.send({ nodes })
   for (const { child } of replicas) await child.message((message) => message === 'ready', 120_000)
+
   const due = Math.ceil(Date.now() / 1000 + 2) * 1000
   for (const { busyFor, child } of replicas) child.send({ due, busyFor })
-  const messages: string[] = []
-  for (const { child } of replicas) {
-    do messages.push(await child.message())
-    while (messages.at(-1) !== 'ended')
-    await child.stop()
-  }
-  assert.deepEqual(messages, ['sent', 'ended', 'ended'])
+  const outcomes = await Promise.all(replicas.map(({ child }) => child.message()))
+  assert.deepEqual(outcomes.sort(), ['sent', 'skipped'])
+
   const redlock = new Redlock({ nodes, ...PATIENT })
   t.after(() => redlock.close())
-  assert.deepEqual(await redlock.listLocks(), [], 'a tick is no lock')
+  await waitFor(async () => (await redlock.listLocks()).length === 0, { what: 'the claim of the tick is not listed' })
 })
 
-/** Starts an application with these jobs, and resolves with its scheduler. */
-async function startScheduler(t: TestContext, ...providers: Type[]) {
-  const app = await start(t, {
-    imports: [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() })],
-    providers,
-  })
-  restartCronJobs(app)
-  return app.get(SchedulerRegistry)
-}
-
-test('@OncePerTick runs a cron job on every tick and on manual calls, even if the ttl is longer than the interval', async (t) => {
-  let runs = 0
-  class Job {
-    @OncePerTick('lock:job', { ttl: 60_000 })
-    @Cron('* * * * * *', { name: 'job' })
-    async run() {
-      runs += 1
-    }
-  }
-  const scheduler = await startScheduler(t, Job)
-  await waitFor(() => runs >= 3, { what: 'three ticks have run' })
-  const job = scheduler.getCronJob('job')
-  job.stop()
-  await waitFor(() => Date.now() - Number(job.lastDate()) > 1000)
-  const before = runs
-  await job.fireOnTick()
-  await waitFor(() => runs === before + 1, { what: 'the job runs by hand' })
-})
-
-/** A job that the test fires itself, in two applications. */
-async function replicas(t: TestContext, settings: { nodes?: string; fallback?: 'local'; wait?: number } = {}) {
-  const state = { runs: 0, work: Promise.resolve() }
+/** Applications with one job, whose only tick is due now and is fired by the test. */
+function createReplicas(t: TestContext, moduleOptions = {}, jobOptions = {}) {
+  const state = { runs: 0 }
   class Report {
-    @Cron('0 0 0 1 1 *', { name: 'report' })
-    @OncePerTick('lock:report', { ttl: 60_000 })
-    async send() {
+    @DistributedCron(new Date(), { name: 'report', disabled: true, ...jobOptions })
+    send() {
       state.runs += 1
-      await state.work
     }
   }
 
-  const nodes = memory()
-  const replica = async () => {
+  const options = { nodes: memory(), ...moduleOptions }
+  async function addReplica(...providers: Provider[]) {
     const logger = new Recorder()
-    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes, logger, ...settings })]
-    const app = await start(t, { imports, providers: [Report] })
-    const callManually = () => app.get(Report).send()
-    // The scheduler notes the time, and then calls the method.
-    const tick = (late = 0) => {
-      app.get(SchedulerRegistry).getCronJob('report').lastExecution = new Date(Date.now() - late)
-      return callManually()
-    }
-    return { callManually, tick, skipped: () => logger.lines.filter((line) => /was skipped/.test(line)) }
+    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot(options)]
+    const module = moduleOf({ imports, providers: [Report, ...providers] })
+    const app = await NestFactory.createApplicationContext(module, { logger })
+    t.after(() => app.close())
+
+    const job = app.get(SchedulerRegistry).getCronJob('report')
+    const getErrors = () => logger.lines.filter((line) => line.startsWith('error'))
+    return { app, fire: () => void job.fireOnTick(), getErrors }
   }
-  return { state, first: await replica(), second: await replica() }
+  return { state, addReplica }
 }
 
 /** Collects the key and the outcome of each message, from which the metrics are built too. */
@@ -181,192 +80,168 @@ function recordMessages(t: TestContext, channel: string): string[] {
   return messages
 }
 
-test("each replica publishes one diagnostics message for a cron tick, under the job's lock key", async (t) => {
-  const { first, second } = await replicas(t)
+test("each replica publishes one diagnostics message for a tick, under the job's key", async (t) => {
+  const { addReplica } = createReplicas(t)
   const acquired = recordMessages(t, 'quorlock:acquire')
   const released = recordMessages(t, 'quorlock:release')
 
-  await first.tick()
-  await second.tick()
-  assert.deepEqual(acquired, ['lock:report acquired', 'lock:report skipped'])
-  assert.deepEqual(released, ['lock:report released'])
+  ;(await addReplica()).fire()
+  await waitFor(() => released.length > 0)
+  ;(await addReplica()).fire()
+  await waitFor(() => acquired.length > 1)
+  assert.deepEqual(acquired, ['job:report acquired', 'job:report skipped'])
+  assert.deepEqual(released, ['job:report released'])
 })
 
-test('a cron tick publishes exactly one diagnostics message when Redis is unreachable, with or without a fallback', async (t) => {
-  const settings = { nodes: `redis://127.0.0.1:${await freePort()}`, wait: 0 }
-  const strict = await replicas(t, settings)
-  const lenient = await replicas(t, { ...settings, fallback: 'local' })
+test('while Redis is unreachable, a tick fails, or runs under the lock of a fallback, with one diagnostics message', async (t) => {
+  const options = { nodes: `redis://127.0.0.1:${await freePort()}`, wait: 0 }
   const acquired = recordMessages(t, 'quorlock:acquire')
 
-  await assert.rejects(strict.first.tick(), { code: 'ERR_QUORUM_UNAVAILABLE' })
-  assert.deepEqual(acquired.splice(0), ['lock:report unavailable'])
-  await lenient.first.tick()
-  assert.deepEqual(acquired, ['lock:report acquired'])
+  const strict = await createReplicas(t, options).addReplica()
+  strict.fire()
+  await waitFor(() => strict.getErrors().length > 0)
+  assert.match(strict.getErrors().join(), /QuorumUnavailableError/)
+  assert.deepEqual(acquired.splice(0), ['job:report unavailable'])
+
+  const { state, addReplica } = createReplicas(t, { ...options, fallback: 'local' }, { ttl: 60_000 })
+  const lenient = await addReplica()
+  for (const count of [1, 2]) {
+    lenient.fire()
+    await waitFor(() => acquired.length === count)
+  }
+  assert.deepEqual([state.runs, acquired], [1, ['job:report acquired', 'job:report skipped']])
 })
 
-test('a @OncePerTick job can be called manually before and after a cron tick, but a second, late firing of that tick is skipped', async (t) => {
-  const { state, first, second } = await replicas(t)
-  await first.callManually()
-  await first.callManually()
-  await first.tick()
-  assert.equal(state.runs, 3)
+test('a job locks with the instance that redlockName selects', async (t) => {
+  const { state, addReplica } = createReplicas(t, { name: 'jobs' }, { redlockName: 'jobs' })
+  const { app, fire } = await addReplica()
 
-  await second.tick(5000)
-  assert.equal(state.runs, 3)
-  await first.callManually()
-  await second.callManually()
-  assert.deepEqual([state.runs, first.skipped()], [5, []])
-  assert.match(
-    second.skipped().join(),
-    /^[^,]*a late call of Report\.send was skipped, because another process has run its tick \[QUORLOCK_SKIPPED\]$/,
-  )
-})
-
-test('a cron tick or a manual call is skipped and logged while the same job is still running elsewhere', async (t) => {
-  const { state, first, second } = await replicas(t)
-  const work = createDeferred()
-  state.work = work.promise
-  const running = first.callManually()
+  fire()
   await waitFor(() => state.runs === 1)
-
-  await second.tick()
-  await second.callManually()
-  work.resolve()
-  await running
-  assert.equal(state.runs, 1)
-  assert.match(second.skipped().join('\n'), /a tick of Report\.send .*\n.*a direct call of Report\.send /)
+  assert.ok(app.get<Redlock>(getRedlockToken('jobs')).stats().acquired > 0)
 })
 
-test('a @OncePerTick job needs a name if another job has the same schedule', async (t) => {
-  const startWith = async (options: { name?: string }, hasFactory = false) => {
-    class Jobs {
-      @Cron('0 0 1 1 *')
-      async tidy() {}
-
-      @Cron('0 0 1 1 *', options)
-      @OncePerTick('lock:report', { ttl: 60_000 })
-      async report() {}
+test('a job runs with a mock that has only tryWithLock()', async (t) => {
+  const keys: string[] = []
+  class Report {
+    @DistributedCron(DAILY, { name: 'report', disabled: true })
+    send() {
+      keys.push('ran')
     }
-    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory(), logger: false })]
-    const providers = [hasFactory ? { provide: Jobs, useFactory: () => new Jobs() } : Jobs]
-    const module = await Test.createTestingModule({ imports, providers }).compile()
-
-    // An application that has failed to start cannot be closed.
-    t.after(async () => {
-      for (const job of module.get(SchedulerRegistry).getCronJobs().values()) job.stop()
-      await module.close().catch(() => {})
-    })
-    await module.init()
   }
+  const tryWithLock = (key: string, _ttl: number, fn: () => unknown) => keys.push(key) && fn()
+  const providers = [Report, { provide: RedlockService, useValue: { tryWithLock } }]
+  const app = await start(t, { imports: [ScheduleModule.forRoot()], providers })
 
-  await assert.rejects(startWith({}), /on Jobs\.report: another job has the same schedule, .* { name: 'Jobs\.report' }/)
-  await assert.rejects(startWith({}, true), /on Jobs\.report: another job has the same schedule/)
-  await startWith({ name: 'report' })
+  app.get(SchedulerRegistry).getCronJob('report').fireOnTick()
+  await waitFor(() => keys.length === 2)
+  assert.deepEqual(keys, ['job:report', 'ran'])
 })
 
-test('two classes cannot inherit one named job, of which Nest would run only one, even if factories create them', async (t) => {
-  class Base {
-    @Cron('0 0 1 1 *', { name: 'report' })
-    @OncePerTick(() => 'lock:report')
-    async run() {}
+test('a tick that fires after the shutdown has begun is left to another replica', async (t) => {
+  const { state, addReplica } = createReplicas(t)
+  const acquired = recordMessages(t, 'quorlock:acquire')
+  const leaving = await addReplica({ provide: 'hook', useValue: { onModuleDestroy: () => leaving.fire() } })
+  await leaving.app.close()
+  assert.deepEqual([acquired, leaving.getErrors()], [[], []])
+
+  ;(await addReplica()).fire()
+  await waitFor(() => state.runs === 1)
+})
+
+test('a tick that waits for Redis ends quietly at shutdown, but logs an error if only the Redlock is closed', async (t) => {
+  const nodes = `redis://127.0.0.1:${await freePort()}`
+  const { addReplica } = createReplicas(t, { nodes, wait: 60_000, shutdownTimeout: 0 })
+  const startWaiting = async () => {
+    const replica = await addReplica()
+    const redlock = replica.app.get(RedlockService, { strict: false })
+    replica.fire()
+    await waitFor(() => redlock.stats().waiting === 1)
+    return { ...replica, redlock }
   }
-  const providers = [class Sales extends Base {}, class Stock extends Base {}].map((Job) => ({
-    provide: Job,
-    useFactory: () => new Job(),
-  }))
+
+  const leaving = await startWaiting()
+  await leaving.app.close()
+  assert.deepEqual(leaving.getErrors(), [])
+
+  const staying = await startWaiting()
+  await staying.redlock.close({ timeout: 0 })
+  await waitFor(() => /RedlockClosedError/.test(staying.getErrors().join()))
+})
+
+test('@DistributedCron throws for invalid options as soon as the class is declared', () => {
+  const decorateWith = (options?: object) => () => DistributedCron(DAILY, options as DistributedCronOptions)
+  assert.throws(decorateWith(), { message: /^options of @DistributedCron\(\) must be an object like/ })
+  assert.throws(decorateWith({}), { message: /^name of @DistributedCron\(\) must be a string/ })
+  assert.throws(decorateWith({ name: '' }), { message: /^name of / })
+  assert.throws(decorateWith({ name: 'x'.repeat(510) }), { message: /^name of .* 512 / })
+  assert.throws(decorateWith({ name: 'job', ttl: '5s' }), { message: /^ttl must be/ })
+  assert.throws(decorateWith({ name: 'job', maxHold: 1 }), { message: /^maxHold must be/ })
+  assert.throws(decorateWith({ name: 'job', redlockName: '' }), { message: /^redlockName must/ })
+
+  assert.throws(() => {
+    class Twice {
+      @DistributedCron(DAILY, { name: 'one' })
+      @DistributedCron(DAILY, { name: 'other' })
+      run() {}
+    }
+    return Twice
+  }, /on Twice\.run: a method can have only one schedule/)
+})
+
+async function initWith(t: TestContext, ...providers: Provider[]) {
   const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false })]
   const module = await Test.createTestingModule({ imports, providers }).compile()
+
+  // An application that has failed to start cannot be closed.
   t.after(() => module.close().catch(() => {}))
+  await module.init()
+}
 
-  await assert.rejects(module.init(), /on Stock\.run: Sales\.run has the same name/)
-})
-
-test('a job without a name goes on running after the application has added another with the same schedule', async (t) => {
-  let runs = 0
-  class Job {
-    @Cron('* * * * * *')
-    @OncePerTick('lock:job', { ttl: 60_000 })
-    async run() {
-      runs += 1
-    }
-  }
-  const scheduler = await startScheduler(t, Job)
-  const [job] = scheduler.getCronJobs().values()
-  const CronJob = job?.constructor as Type
-  scheduler.addCronJob('added', new CronJob('* * * * * *', () => {}))
-
-  const before = runs
-  await waitFor(() => runs >= before + 2, { what: 'two more ticks have run' })
-})
-
-const getStartupError = async (t: TestContext, ...providers: Type[]) =>
-  (await failureOf(startScheduler(t, ...providers))).message
-
-test('an application refuses to start if a @OncePerTick job uses @Interval, is request-scoped or shares its key with another job', async (t) => {
-  class Reports {
-    @Interval(6000)
-    @OncePerTick('lock:report', { ttl: 1000 })
-    async send() {}
-  }
-  assert.match(
-    await getStartupError(t, Reports),
-    /^@OncePerTick\(\) on Reports\.send: .* @Interval .*\. Use @Cron, like /,
-  )
-
+test('an application refuses to start if a job is request-scoped, lacks its Redlock, or has a ttl above maxTtl', async (t) => {
   class Renewals {
     @Inject(REQUEST) request: unknown
-    @Cron('0 0 3 * * *')
-    @OncePerTick('lock:renew', { ttl: 1000 })
-    async renew() {}
+    @DistributedCron(DAILY, { name: 'renewals' })
+    renew() {}
   }
-  assert.match(
-    await getStartupError(t, Renewals),
-    /^@OncePerTick\(\) on Renewals\.renew: .* request-scoped .* ModuleRef/,
-  )
+  await assert.rejects(initWith(t, Renewals), /@DistributedCron\(\) on Renewals\.renew: .* request-scoped .* ModuleRef/)
 
-  class Copied {
-    @Cron('0 0 3 * * *')
-    @OncePerTick('lock:report', { ttl: 1000 })
-    async daily() {}
-    @Cron('0 0 3 * * 1')
-    @OncePerTick('lock:report', { ttl: 1000 })
-    async weekly() {}
+  class Elsewhere {
+    @DistributedCron(DAILY, { name: 'job', redlockName: 'jobs' })
+    run() {}
   }
-  const same = /^@OncePerTick\(\) on Copied\.weekly: Copied\.daily has the same key, .*\. Give each job its own key$/
-  assert.match(await getStartupError(t, Copied), same)
+  await assert.rejects(initWith(t, Elsewhere), /on Elsewhere\.run: found no Redlock with the name "jobs"/)
 
-  class Base {
-    @Cron('0 0 3 * * *')
-    @OncePerTick('lock:base', { ttl: 1000 })
-    async run() {}
+  class Hourly {
+    @DistributedCron(DAILY, { name: 'job', ttl: 3_600_000 })
+    send() {}
   }
-  class Sales extends Base {}
-  class Stock extends Base {}
-  assert.match(await getStartupError(t, Sales, Stock), /^@OncePerTick\(\) on Stock\.run: Sales\.run has the same key/)
-
-  class Own extends Base {
-    @Cron('0 0 4 * * *')
-    @OncePerTick('lock:own', { ttl: 1000 })
-    override async run() {}
-    @OncePerTick('lock:own', { ttl: 1000 })
-    async callManually() {}
-  }
-  await startScheduler(t, Base, Own)
+  await assert.rejects(initWith(t, Hourly), /ttl of Hourly\.send must be .* 60000 \(maxTtl\)/)
 })
 
-test('a call of a job during the start-up is a manual one, which does not keep its lock against the first tick', async (t) => {
-  class Rates {
-    @Cron('0 0 1 1 *')
-    @OncePerTick('lock:rates', { ttl: 60_000 })
-    async refresh() {}
-
-    onModuleInit() {
-      return this.refresh()
-    }
+test('an application refuses to start if two jobs have one name, even by inheritance or from factories', async (t) => {
+  class Copied {
+    @DistributedCron(DAILY, { name: 'report' })
+    daily() {}
+    @DistributedCron('0 0 3 * * 1', { name: 'report' })
+    weekly() {}
   }
-  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() })]
-  const redlock = (await start(t, { imports, providers: [Rates] })).get(RedlockService, { strict: false })
+  const { message } = await failureOf(initWith(t, Copied))
+  assert.match(message, /^@DistributedCron\(\) on Copied\.weekly: Copied\.daily also has the name "report"/)
 
-  assert.equal(redlock.stats().acquired, 1)
-  assert.equal(await redlock.isLocked('lock:rates'), false)
+  class Base {
+    @DistributedCron(DAILY, { name: 'report' })
+    run() {}
+  }
+  const heirs = [class Sales extends Base {}, class Stock extends Base {}]
+  const factories = heirs.map((Heir) => ({ provide: Heir, useFactory: () => new Heir() }))
+  for (const providers of [heirs, factories]) {
+    await assert.rejects(initWith(t, ...providers), /on Stock\.run: Sales\.run also has the name/)
+  }
+
+  class Own extends Base {
+    @DistributedCron(DAILY, { name: 'own' })
+    override run() {}
+  }
+  await initWith(t, Base, Own, { provide: 'alias', useExisting: Base })
 })

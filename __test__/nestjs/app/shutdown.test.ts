@@ -10,7 +10,7 @@ import { ExpressAdapter } from '@nestjs/platform-express'
 import { FastifyAdapter } from '@nestjs/platform-fastify'
 import { Test } from '@nestjs/testing'
 import type { Lock, Redlock } from 'quorlock'
-import { getRedlockToken, OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
+import { getRedlockToken, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import {
   createDeferred,
   FailingStart,
@@ -201,11 +201,6 @@ async function startOrder(t: TestContext, server: Framework, options: object) {
       await mayLock.promise
       return this.redlock.withLock('lock:book', 5000, () => 'sold', { wait: 120_000 })
     }
-
-    @OncePerTick('lock:job')
-    async tick(): Promise<string | undefined> {
-      return 'ran'
-    }
   }
 
   const locks = RedlockModule.forRoot({ nodes: memory(), logger: false, ...options })
@@ -318,12 +313,11 @@ test('a request for a free key outlasts an outage during the shutdown', async (t
   assert.match(await answer, /sold/)
 })
 
-test('no tick or term begins while Nest waits for a request', async (t) => {
-  const { orders, redlock, answer, mayLock, beginShutdown } = await startOrder(t, 'Express', {})
+test('no term begins while Nest waits for a request', async (t) => {
+  const { redlock, answer, mayLock, beginShutdown } = await startOrder(t, 'Express', {})
   await beginShutdown()
   await sleep(0) // Nest's remaining hooks run in microtasks
 
-  assert.equal(await orders.tick(), undefined)
   await assert.rejects(redlock.runAsLeader('lock:leader', 5000, assert.fail as () => void), {
     code: 'ERR_REDLOCK_CLOSED',
   })

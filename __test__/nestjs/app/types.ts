@@ -13,11 +13,27 @@ import {
   WithLock,
 } from 'quorlock/nestjs'
 import { RedlockMetricsModule, type RedlockMetricsOptions } from 'quorlock/nestjs/metrics'
+import { DistributedCron } from 'quorlock/nestjs/schedule'
 import type { RedlockHealthIndicator } from 'quorlock/nestjs/terminus'
 
 interface Order {
   id: string
   amount: number
+}
+
+export class Jobs {
+  @DistributedCron('0 0 3 * * *', { name: 'report', timeZone: 'Europe/Berlin', ttl: 1000 })
+  report(_isByHand = false): number {
+    return 1
+  }
+
+  // @ts-expect-error the name is required
+  @DistributedCron('0 0 3 * * *', {})
+  async unnamed() {}
+
+  // @ts-expect-error the scheduler passes no arguments
+  @DistributedCron('0 0 3 * * *', { name: 'tenant' })
+  async forTenant(_tenant: string) {}
 }
 
 export class Orders {

@@ -14,7 +14,7 @@ import {
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter'
 import { Test } from '@nestjs/testing'
 import { LockContendedError } from 'quorlock'
-import { currentLock, OncePerTick, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
+import { currentLock, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { TestRedlock } from 'quorlock/testing'
 import { of } from 'rxjs'
 import { createDeferred, failureOf, memory, moduleOf, Recorder, start, waitFor } from './support.js'
@@ -189,7 +189,7 @@ test('@WithLock with a limit lets that many calls run at once', async () => {
 
 for (const [name, Locked] of Object.entries({
   WithLock: WithLock('lock:mail'),
-  OncePerTick: OncePerTick('lock:mail'),
+  TryWithLock: TryWithLock('lock:mail'),
 })) {
   test(`the signal of currentLock() aborts when a method with @${name} loses its lock`, async () => {
     class Mail {
@@ -213,7 +213,7 @@ class Reports {
     return currentLock()?.key
   }
 
-  @OncePerTick('lock:once', { ttl: 30, redlockName: 'reports' })
+  @TryWithLock('lock:once', { ttl: 30, redlockName: 'reports' })
   async once() {}
 }
 
@@ -291,7 +291,7 @@ class TransactionInterceptor {
   }
 }
 
-for (const [name, Locked] of Object.entries({ WithLock, TryWithLock, OncePerTick })) {
+for (const [name, Locked] of Object.entries({ WithLock, TryWithLock })) {
   test(`@${name} refuses an interceptor below it when the class is declared, and accepts one above it`, () => {
     const declare = (...decorators: unknown[]) => {
       class Orders {

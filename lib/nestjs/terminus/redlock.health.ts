@@ -10,7 +10,7 @@ import type { Redlock } from '../../redlock'
 import { INSPECT_EVERYWHERE, PROBE_WRITES, TARGET, unwrapProxy } from '../../runtime/symbols'
 import { KEY_PERMISSION_ERROR } from '../../storage/key-layout'
 import type { Inspection, NodeStats, Stats } from '../../types'
-import { finishing } from '../discovery'
+import { closing } from '../discovery'
 import { getRedlockToken } from '../tokens'
 
 if (HealthIndicatorService === undefined) {
@@ -106,7 +106,7 @@ export class RedlockHealthIndicator {
       redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
 
     // Running requests can still lock during a shutdown, but no new ones should be sent here.
-    if (finishing.has(unwrapProxy(instance))) return indicator.down({ message: 'ERR_REDLOCK_CLOSED' })
+    if (closing.has(unwrapProxy(instance))) return indicator.down({ message: 'ERR_REDLOCK_CLOSED' })
 
     let nodes: Record<string, NodeHealth>
     try {

@@ -1,43 +1,48 @@
 import assert from 'node:assert/strict'
-import { AsyncLocalStorage } from 'node:async_hooks'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { PATIENT } from '../../../../helpers/timeouts.js'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { waitFor } from '../../../../../testbed/wait.js'
+
+/** Replaces the logger of a service, and returns the list of its lines. */
+function recordLog(service, lines = []) {
+  service.logger = { log: (line) => lines.push(line) }
+  return lines
+}
 
 export default {
   'src/app.module.ts': async ({ AppModule }, { startApp, load, require }) => {
     const { DigestService } = await load('./digest.service.js')
-    // Every second instead of every ten, to keep the test short. `job.setTime()` would hide the job from @OncePerTick.
-    Reflect.getOwnMetadata('SCHEDULE_CRON_OPTIONS', DigestService.prototype.sendDigest).cronTime = '* * * * * *'
+    const apps = [await startApp(AppModule), await startApp(AppModule)]
+    const jobs = apps.map((app) => app.get(require('@nestjs/schedule').SchedulerRegistry).getCronJob('digest'))
 
-    // A scheduled run is identified by the time of the next one, which is read once, when the job fires.
-    const currentTick = new AsyncLocalStorage()
-    const fired = []
-    const runs = []
-    for (let instance = 0; instance < 2; instance++) {
-      const app = await startApp(AppModule)
-      app.get(DigestService).logger = { log: () => runs.push(currentTick.getStore()) }
-      const [job] = app.get(require('@nestjs/schedule').SchedulerRegistry).getCronJobs().values()
-      const fire = job.fireOnTick.bind(job)
-      job.fireOnTick = () => {
-        const next = job.cronTime.sendAt()
-        job.nextDate = () => next
-        fired.push(next.toMillis())
-        return currentTick.run(next.toMillis(), fire)
-      }
-    }
-
-    const firedInBoth = (tick) => fired.indexOf(tick) !== fired.lastIndexOf(tick)
-    while (new Set(runs.filter(firedInBoth)).size < 2) await sleep(10)
-    const ticks = runs.filter(Boolean) // a job may have fired before it was watched
-    assert.deepEqual(ticks, [...new Set(ticks)], 'no scheduled run happens twice')
-  },
-
-  'src/cleanup.service.ts': async ({ CleanupService }, { startApp, nodes, require }) => {
-    const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], ...PATIENT })
-    const service = (await startApp({ imports: [jobs], providers: [CleanupService] })).get(CleanupService)
+    // The test does not wait for the schedule, but gives both instances a single tick and fires it.
+    const tick = new jobs[0].cronTime.constructor(new Date(Date.now() + 3_600_001))
+    for (const job of jobs) job.setTime(tick)
 
     const lines = []
-    service.logger = { log: (line) => lines.push(line) }
+    for (const app of apps) recordLog(app.get(DigestService), lines)
+    const outcomes = []
+    const record = ({ key, outcome }) => key === 'job:digest' && outcomes.push(outcome)
+    subscribe('quorlock:acquire', record)
+
+    for (const job of jobs) job.fireOnTick()
+    await waitFor(() => outcomes.includes('skipped') && lines.length > 0)
+    unsubscribe('quorlock:acquire', record)
+    assert.deepEqual(lines, ['Sending the digest'])
+  },
+
+  'src/stock.service.ts': async ({ StockService }, { startApp }) => {
+    const service = (await startApp({ providers: [StockService] })).get(StockService)
+    const lines = recordLog(service)
+
+    await Promise.all([service.importStock(), service.importStock()])
+    assert.equal(lines.length, 2)
+  },
+
+  'src/cleanup.service.ts': async ({ CleanupService }, { startApp }) => {
+    const service = (await startApp({ providers: [CleanupService] })).get(CleanupService)
+    const lines = recordLog(service)
+
+    await service.deleteExpiredCarts()
     await service.deleteExpiredCarts()
     assert.deepEqual(lines, ['Deleting expired carts'])
   },

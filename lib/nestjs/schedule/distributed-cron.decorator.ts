@@ -1,0 +1,120 @@
+// The decorator @DistributedCron. It leaves the user's method as it is, and adds a second one with Nest's `@Cron`. Only
+// the scheduler calls that one, which runs the tick (run-tick.ts).
+
+// This import ends up in our CommonJS declarations, which need the attribute if the package is an ES module.
+import type * as schedule from '@nestjs/schedule' with { 'resolution-mode': 'import' }
+import { Cron } from '@nestjs/schedule'
+import { MIN_TTL_MS, validateInteger, validateObject } from '../../errors/validate'
+import { validateKey } from '../../options/keys'
+import { MAX_TTL_MS, validateCallOptions } from '../../options/options'
+import type { Job } from '../declarations'
+import { getOwnDeclarations, injectContainer } from '../discovery'
+import { validateMethod } from '../locked-method'
+import { DEFAULT_NAME, validateInstanceName } from '../tokens'
+import { isLockingEnabled } from '../with-lock.decorator'
+import { runTick } from './run-tick'
+
+const DECORATOR = '@DistributedCron()'
+
+/** One day. */
+const DEFAULT_MAX_HOLD_MS = 86_400_000
+
+/** The options of `@DistributedCron`: those of `@Cron`, such as `timeZone`, and these. */
+export type DistributedCronOptions = schedule.CronOptions & {
+  /**
+   * Identifies the job among all processes that share your Redis and `keyPrefix`, and in the `SchedulerRegistry`. A run
+   * holds the lock `job:NAME`.
+   */
+  name: string
+
+  /**
+   * How long the job's lock outlasts a process that crashes during a run, in milliseconds, from 10 to `maxTtl`.
+   *
+   * @default the module's `defaultTtl`
+   */
+  ttl?: number | undefined
+
+  /**
+   * For how long the lock of a running job is renewed, in milliseconds. After that, the next tick may run at the same
+   * time.
+   *
+   * @default 86_400_000 (one day)
+   */
+  maxHold?: number | undefined
+
+  /**
+   * The name of the Redlock instance to lock with.
+   *
+   * @default 'default'
+   */
+  redlockName?: string | undefined
+}
+
+/**
+ * Like `@Cron` of `@nestjs/schedule`, but each tick runs on at most one process. The others skip it, even if they are
+ * late, and all skip it while the previous run is still going on. All processes need the same schedule and time zone,
+ * and clocks within a minute of each other. A run that fails is not repeated before the next tick.
+ *
+ * The method itself does not change, so other decorators see only real runs, and your own calls take no lock. During a
+ * tick, `currentLock()` returns the job's lock.
+ *
+ * The application does not start if two jobs have the same name, or if the class needs a request-scoped provider.
+ *
+ * @param cronTime A cron expression, or the date of a single run.
+ * @throws {TypeError | RangeError} When the class is declared, if the name or another option of ours is invalid.
+ * @example
+ * Write `@DistributedCron('0 0 3 * * *', { name: 'nightly-report', timeZone: 'Europe/Berlin' })` above this method:
+ * ```ts
+ * async nightlyReport() {
+ *   await sendReport()
+ * }
+ * ```
+ */
+export function DistributedCron(
+  cronTime: Parameters<typeof schedule.Cron>[0],
+  options: DistributedCronOptions,
+): (target: object, property: string | symbol, descriptor: { value?: () => unknown }) => void {
+  validateObject(`options of ${DECORATOR}`, options, "be an object like { name: 'nightly-report' }")
+
+  const { ttl, maxHold = DEFAULT_MAX_HOLD_MS, redlockName = DEFAULT_NAME, ...cronOptions } = options
+  const { name } = cronOptions
+  const key = `job:${name}`
+  validateKey(name, `name of ${DECORATOR}`)
+  validateKey(key, `name of ${DECORATOR}, with "job:" before it,`)
+  if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
+  validateCallOptions({ maxHold }, ['maxHold'])
+  validateInstanceName(redlockName, 'redlockName')
+
+  return (prototype, property, descriptor) => {
+    const where = validateMethod(DECORATOR, prototype, property, descriptor)
+    const tickProperty = `${String(property)} (tick)`
+    if (Object.hasOwn(prototype, tickProperty)) {
+      throw new TypeError(`${DECORATOR} on ${where}: a method can have only one schedule`)
+    }
+
+    const job: Job = {
+      kind: 'job',
+      decorator: DECORATOR,
+      where,
+      property,
+      name,
+      key,
+      ttl,
+      maxHold,
+      redlockName,
+      isEnabled: isLockingEnabled,
+    }
+    injectContainer(prototype)
+    getOwnDeclarations(prototype).push(job)
+
+    const tickDescriptor = {
+      value(this: object) {
+        return runTick(job, this)
+      },
+      writable: true,
+      configurable: true,
+    }
+    Cron(cronTime, cronOptions)(prototype, tickProperty, tickDescriptor)
+    Object.defineProperty(prototype, tickProperty, tickDescriptor)
+  }
+}

@@ -1,0 +1,3 @@
+// The entry point `quorlock/nestjs/schedule`: jobs of @nestjs/schedule that run on only one process.
+
+export { DistributedCron, type DistributedCronOptions } from './distributed-cron.decorator'
