@@ -50,7 +50,7 @@ const calls = {
   'createLock in Postgres': "locks.createLock('key', { | })",
 }
 /** Values that make a call valid, because editors show no documentation inside an invalid call. */
-const valid = { nodes: "'memory'" }
+const valid = { nodes: "'memory'", timeZone: "'UTC'", utcOffset: 60 }
 
 const variable = (options) => `${imports} export const options: WithLockOptions = ${options}`
 

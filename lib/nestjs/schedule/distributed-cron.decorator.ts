@@ -19,8 +19,11 @@ const DECORATOR = '@DistributedCron()'
 /** One day. */
 const DEFAULT_MAX_HOLD_MS = 86_400_000
 
-/** The options of `@DistributedCron`: those of `@Cron`, such as `timeZone`, and these. */
-export type DistributedCronOptions = schedule.CronOptions & {
+/** The options of `@DistributedCron`, which include those of `@Cron`, such as `timeZone`. */
+export type DistributedCronOptions = schedule.CronOptions & JobOptions
+
+/** The options that `@DistributedCron` adds to those of `@Cron`. */
+export interface JobOptions {
   /**
    * Identifies the job among all processes that share your Redis and `keyPrefix`, and in the `SchedulerRegistry`. A run
    * holds the lock `job:NAME`.
