@@ -5,7 +5,7 @@
 // also finds the mocks of a testing module. In the other direction, each decorator leaves a declaration on its class,
 // so that the application can find all of them at start-up and reject those that could never work.
 
-import { Inject, type InjectionToken, Optional } from '@nestjs/common'
+import { Inject, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { SUSPICIOUS_TTL_MS, validateTtl } from '../errors/validate'
@@ -13,7 +13,7 @@ import { DEFAULT_TTL_MS } from '../options/options'
 import type { Redlock } from '../redlock'
 import { DEFAULT_TTL, TARGET, unwrapProxy } from '../runtime/symbols'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
-import type { BaseDeclaration, Declaration, Job } from './declarations'
+import type { BaseDeclaration, Declaration } from './declarations'
 import type { WriteLog } from './logger'
 import { RedlockService } from './redlock.service'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
@@ -142,17 +142,10 @@ function getRunningContainers(): ModulesContainer[] {
 /** Returns undefined if the instance has no provider, has not been created yet, or is created for each request. */
 function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock | undefined {
   for (const token of getTokens(name)) {
-    const redlock = findInstance<ProvidedRedlock>(container, token)
-    if (redlock) return redlock
-  }
-  return undefined
-}
-
-/** Returns the first object that any module of the application provides under this token. */
-export function findInstance<T>(container: ModulesContainer, token: InjectionToken): T | undefined {
-  for (const { providers } of container.values()) {
-    const instance = providers.get(token)?.instance
-    if (instance) return instance as T
+    for (const { providers } of container.values()) {
+      const instance = providers.get(token)?.instance
+      if (instance) return instance as ProvidedRedlock
+    }
   }
   return undefined
 }
@@ -185,40 +178,23 @@ function missingInstanceMessage(name: string): string {
   )
 }
 
-/** A declaration, with a provider whose class has or inherits it. */
-interface ProviderDeclaration {
-  declaration: Declaration
-  provider: InstanceWrapper
+/** Lists the providers and controllers of an application. */
+export function listProviders(container: ModulesContainer): InstanceWrapper[] {
+  return [...container.values()].flatMap(({ providers, controllers }) => [
+    ...providers.values(),
+    ...controllers.values(),
+  ])
 }
 
-const getClassPrototype = ({ metatype }: InstanceWrapper): object | undefined => metatype?.prototype
-
-/** The scheduler also finds the jobs of objects that come from a factory, or are provided as a value. */
-const getInstancePrototype = (provider: InstanceWrapper): object | undefined =>
-  provider.instance ? Object.getPrototypeOf(provider.instance) : getClassPrototype(provider)
-
-/**
- * Yields the declarations of all providers and controllers of an application, including those of their base classes.
- */
-function* walkDeclarations(
-  container: ModulesContainer,
-  getPrototype = getClassPrototype,
-): Generator<ProviderDeclaration> {
-  for (const { providers, controllers } of container.values()) {
-    for (const provider of [...providers.values(), ...controllers.values()]) {
-      let prototype = getPrototype(provider)
-
-      while (prototype && DECLARATIONS in prototype) {
-        for (const declaration of getOwnDeclarations(prototype as Decorated)) yield { declaration, provider }
-        prototype = Object.getPrototypeOf(prototype)
-      }
-    }
-  }
+/** Lists the declarations of a class, including those of its base classes. */
+export function getDeclarations(prototype: object | null | undefined): Declaration[] {
+  if (!prototype || !(DECLARATIONS in prototype)) return []
+  return [...getOwnDeclarations(prototype as Decorated), ...getDeclarations(Object.getPrototypeOf(prototype))]
 }
 
 /** Lists each declaration of an application once, even if several providers share it. */
 function listDeclarations(container: ModulesContainer): Declaration[] {
-  return [...new Set(Array.from(walkDeclarations(container), ({ declaration }) => declaration))]
+  return [...new Set(listProviders(container).flatMap(({ metatype }) => getDeclarations(metatype?.prototype)))]
 }
 
 /**
@@ -251,8 +227,8 @@ export function validateTtls(
 }
 
 /**
- * Keeps an application from starting if a decorator has no Redlock, or if a job would never run. A test that only
- * calls `compile()` is not affected, because Nest calls no lifecycle hooks then.
+ * Keeps an application from starting if a decorator has no Redlock. A test that only calls `compile()` is not affected,
+ * because Nest calls no lifecycle hooks then.
  */
 export function validateDeclarations(container: ModulesContainer): void {
   for (const { decorator, redlockName, where, isEnabled } of listDeclarations(container)) {
@@ -262,52 +238,6 @@ export function validateDeclarations(container: ModulesContainer): void {
   }
 
   validateProviders(container)
-  validateJobs(container)
-}
-
-const containersWithValidJobs = new WeakSet<ModulesContainer>()
-
-/** Throws if Nest would leave out a job of `@DistributedCron`. Without RedlockModule, the first tick has to check that. */
-export function validateJobs(container: ModulesContainer): void {
-  if (containersWithValidJobs.has(container)) return
-
-  const jobsByName = new Map<string, string>()
-
-  for (const { job, provider } of listJobs(container)) {
-    const where = `${getInstancePrototype(provider)?.constructor.name}.${String(job.property)}`
-    if (!provider.isDependencyTreeStatic()) {
-      const hint = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
-      throw new Error(
-        `${job.decorator} on ${where}: Nest runs no job of a class that needs a request-scoped provider. ${hint}`,
-      )
-    }
-
-    const namesake = jobsByName.get(job.name)
-    if (namesake !== undefined) {
-      const hint = 'Give each job its own name, and provide its class only once'
-      throw new Error(
-        `${job.decorator} on ${where}: ${namesake} also has the name ${JSON.stringify(job.name)}. ${hint}`,
-      )
-    }
-    jobsByName.set(job.name, where)
-  }
-  containersWithValidJobs.add(container)
-}
-
-/** Lists the jobs of each object once, even if it has aliases. A subclass may replace a job by decorating its method again. */
-function* listJobs(container: ModulesContainer): Generator<{ job: Job; provider: InstanceWrapper }> {
-  const seen = new Map<object, Set<PropertyKey>>()
-
-  for (const { declaration, provider } of walkDeclarations(container, getInstancePrototype)) {
-    if (declaration.kind !== 'job' || !declaration.isEnabled()) continue
-
-    const object = provider.instance ?? provider
-    const properties = seen.get(object) ?? new Set()
-    if (properties.has(declaration.property)) continue
-
-    seen.set(object, properties.add(declaration.property))
-    yield { job: declaration, provider }
-  }
 }
 
 /** The applications that have passed `validateProviders`. */

@@ -10,7 +10,7 @@ import { MAX_TTL_MS } from '../options/options'
 import { Candidate, type CandidateContext } from './candidate'
 import type { Election } from './declarations'
 import type { AnyArgs, LeadershipHooks } from './decorator-types'
-import { getOwnDeclarations, type ProvidedRedlock } from './discovery'
+import { getOwnDeclarations, listProviders, type ProvidedRedlock } from './discovery'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import { isLockingEnabled } from './with-lock.decorator'
 
@@ -124,22 +124,20 @@ function canElect(redlock: ProvidedRedlock): redlock is CandidateContext['redloc
 function findCandidates(container: ModulesContainer, name: string): Map<LeadershipHooks, Election> {
   const candidates = new Map<LeadershipHooks, Election>()
 
-  for (const { providers, controllers } of container.values()) {
-    for (const provider of [...providers.values(), ...controllers.values()]) {
-      const election = findElection(provider.instance)
-      if (election?.redlockName !== name || !election.isEnabled()) continue
+  for (const provider of listProviders(container)) {
+    const election = findElection(provider.instance)
+    if (election?.redlockName !== name || !election.isEnabled()) continue
 
-      const { where } = election
-      if (provider.isTransient || !provider.isDependencyTreeStatic()) {
-        throw new Error(`${DECORATOR} on ${where}: it must be a singleton, without request-scoped dependencies`)
-      }
-
-      const hooks = provider.instance as LeadershipHooks
-      if (typeof hooks.onLeadershipAcquired !== 'function') {
-        throw new TypeError(`${DECORATOR} on ${where}: it needs the method onLeadershipAcquired(lock)`)
-      }
-      candidates.set(hooks, election)
+    const { where } = election
+    if (provider.isTransient || !provider.isDependencyTreeStatic()) {
+      throw new Error(`${DECORATOR} on ${where}: it must be a singleton, without request-scoped dependencies`)
     }
+
+    const hooks = provider.instance as LeadershipHooks
+    if (typeof hooks.onLeadershipAcquired !== 'function') {
+      throw new TypeError(`${DECORATOR} on ${where}: it needs the method onLeadershipAcquired(lock)`)
+    }
+    candidates.set(hooks, election)
   }
   return candidates
 }

@@ -38,6 +38,7 @@ import {
   validateDeclarations,
   validateTtls,
 } from './discovery'
+import { validateJobs, waitForTicks } from './jobs'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
 import type {
@@ -279,6 +280,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
 
   onModuleInit(): void {
     validateDeclarations(this.#container)
+    validateJobs(this.#container)
     validateTtls(this.#container, this.#name, this.#redlock, this.#log.warn)
   }
 
@@ -298,7 +300,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
     const termsEnded = Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
     asRealRedlock(this.#redlock)?.[BEGIN_SHUTDOWN](this.#shutdownTimeoutMs)
 
-    await termsEnded
+    await Promise.allSettled([termsEnded, waitForTicks(this.#redlock, this.#shutdownTimeoutMs)])
   }
 
   async onApplicationShutdown(): Promise<void> {

@@ -5,9 +5,10 @@
 import { strict as assert } from 'node:assert'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Inject, type Provider } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
-import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
+import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
 import { Test } from '@nestjs/testing'
 import { type AcquireMessage, Redlock } from 'quorlock'
 import { getRedlockToken, RedlockModule, RedlockService } from 'quorlock/nestjs'
@@ -149,7 +150,25 @@ test('a tick that fires after the shutdown has begun is left to another replica'
   await waitFor(() => state.runs === 1)
 })
 
-test('a tick that waits for Redis ends quietly at shutdown, but logs an error if only the Redlock is closed', async (t) => {
+test('a tick that has begun its claim when the shutdown begins still runs', async (t) => {
+  const [server] = await servers(t)
+  const { state, addReplica } = createReplicas(t, { nodes: server.url, shutdownTimeout: 60_000, ...PATIENT })
+  const { app, fire } = await addReplica()
+  const redlock = app.get(RedlockService, { strict: false })
+  await redlock.withLock('warm-up', 5000, () => {})
+
+  server.pause()
+  fire()
+  await waitFor(() => redlock.stats().waiting === 1)
+  const closed = app.close()
+  await sleep(50)
+  server.resume()
+
+  await closed
+  assert.equal(state.runs, 1)
+})
+
+test('a tick that waits for Redis logs no error at shutdown, but does if only the Redlock is closed', async (t) => {
   const nodes = `redis://127.0.0.1:${await freePort()}`
   const { addReplica } = createReplicas(t, { nodes, wait: 60_000, shutdownTimeout: 0 })
   const startWaiting = async () => {
@@ -219,7 +238,7 @@ test('an application refuses to start if a job is request-scoped, lacks its Redl
   await assert.rejects(initWith(t, Hourly), /ttl of Hourly\.send must be .* 60000 \(maxTtl\)/)
 })
 
-test('an application refuses to start if two jobs have one name, even by inheritance or from factories', async (t) => {
+test('an application refuses to start if two jobs have one name, even by inheritance, from factories or with @Cron', async (t) => {
   class Copied {
     @DistributedCron(DAILY, { name: 'report' })
     daily() {}
@@ -227,7 +246,10 @@ test('an application refuses to start if two jobs have one name, even by inherit
     weekly() {}
   }
   const { message } = await failureOf(initWith(t, Copied))
-  assert.match(message, /^@DistributedCron\(\) on Copied\.weekly: Copied\.daily also has the name "report"/)
+  assert.match(
+    message,
+    /^@DistributedCron\(\) on Copied\.daily: .* "report" is used by Copied\.daily and Copied\.weekly/,
+  )
 
   class Base {
     @DistributedCron(DAILY, { name: 'report' })
@@ -236,12 +258,34 @@ test('an application refuses to start if two jobs have one name, even by inherit
   const heirs = [class Sales extends Base {}, class Stock extends Base {}]
   const factories = heirs.map((Heir) => ({ provide: Heir, useFactory: () => new Heir() }))
   for (const providers of [heirs, factories]) {
-    await assert.rejects(initWith(t, ...providers), /on Stock\.run: Sales\.run also has the name/)
+    await assert.rejects(initWith(t, ...providers), /is used by Sales\.run and Stock\.run/)
   }
+
+  class Plain {
+    @Cron(DAILY, { name: 'report' })
+    run() {}
+  }
+  await assert.rejects(initWith(t, Plain, Base), /is used by Plain\.run and Base\.run/)
 
   class Own extends Base {
     @DistributedCron(DAILY, { name: 'own' })
     override run() {}
   }
   await initWith(t, Base, Own, { provide: 'alias', useExisting: Base })
+})
+
+test('under the lock of a fallback, a job runs at each tick even if its ttl is longer than its period', async (t) => {
+  let runs = 0
+  class Poller {
+    @DistributedCron('* * * * * *', { name: 'poll', ttl: 60_000 })
+    poll() {
+      runs += 1
+    }
+  }
+  const locks = RedlockModule.forRoot({ nodes: `redis://127.0.0.1:${await freePort()}`, wait: 0, fallback: 'local' })
+  const app = await start(t, { imports: [ScheduleModule.forRoot(), locks], providers: [Poller] })
+
+  // Version 3 of `cron` stops a job whose first tick passes while it is being scheduled. A running job ignores this.
+  app.get(SchedulerRegistry).getCronJob('poll').start()
+  await waitFor(() => runs >= 2)
 })

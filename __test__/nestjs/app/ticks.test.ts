@@ -235,6 +235,22 @@ test('a tick runs once if the scheduler is registered twice', async (t) => {
   assert.deepEqual([runs, getProblems()], [['12:01:00', '12:02:00'], []])
 })
 
+test('a job follows a new schedule in any registry, and ignores registries that lack it', async (t) => {
+  const { addReplica, pass, getProblems } = createCluster(t, '2027-01-04T12:01:30Z')
+  const { Job, runs } = createJob('0 0 * * * *')
+  const imports = [moduleOf({ providers: [SchedulerRegistry] }), moduleOf({ imports: [ScheduleModule.forRoot()] })]
+  const { app } = await addReplica(Job, { imports })
+
+  const jobs = app.get(SchedulerRegistry, { each: true }).flatMap((registry) => [...registry.getCronJobs().values()])
+  for (const job of jobs) {
+    setSchedule(job, EVERY_MINUTE)
+    await pass(2 * MINUTE, 30 * SECOND)
+    setSchedule(job, '0 0 * * * *')
+    assert.equal(runs.splice(0).length, 2)
+  }
+  assert.deepEqual(getProblems(), [])
+})
+
 test('a replica that fires while Nest sets its job up does not repeat that tick', async (t) => {
   const { addReplica, pass, settled, getProblems } = createCluster(t)
   const { Job, runs } = createJob(EVERY_MINUTE)

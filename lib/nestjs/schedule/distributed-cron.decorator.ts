@@ -9,6 +9,7 @@ import { validateKey } from '../../options/keys'
 import { MAX_TTL_MS, validateCallOptions } from '../../options/options'
 import type { Job } from '../declarations'
 import { getOwnDeclarations, injectContainer } from '../discovery'
+import { TICK_SUFFIX } from '../jobs'
 import { validateMethod } from '../locked-method'
 import { DEFAULT_NAME, validateInstanceName } from '../tokens'
 import { isLockingEnabled } from '../with-lock.decorator'
@@ -58,7 +59,7 @@ export interface JobOptions {
  * late, and all skip it while the previous run is still going on. All processes need the same schedule and time zone,
  * and clocks within a minute of each other. A run that fails is not repeated before the next tick.
  *
- * The method itself does not change, so other decorators see only real runs, and your own calls take no lock. During a
+ * The method itself does not change, so its other decorators see only real runs, and your own calls take no lock. During a
  * tick, `currentLock()` returns the job's lock.
  *
  * The application does not start if two jobs have the same name, or if the class needs a request-scoped provider.
@@ -90,7 +91,7 @@ export function DistributedCron(
 
   return (prototype, property, descriptor) => {
     const where = validateMethod(DECORATOR, prototype, property, descriptor)
-    const tickProperty = `${String(property)} (tick)`
+    const tickProperty = String(property) + TICK_SUFFIX
     if (Object.hasOwn(prototype, tickProperty)) {
       throw new TypeError(`${DECORATOR} on ${where}: a method can have only one schedule`)
     }

@@ -12,17 +12,10 @@ import { MAX_TTL_MS } from '../../options/options'
 import { CLAIM, unwrapProxy } from '../../runtime/symbols'
 import { warnThrough } from '../../runtime/warnings'
 import { TICK_INFIX } from '../../storage/key-layout'
+import type { WithLockOptions } from '../../types'
 import type { Job } from '../declarations'
-import {
-  asRealRedlock,
-  closing,
-  findContainers,
-  findInstance,
-  type ProvidedRedlock,
-  resolveRedlock,
-  resolveTtl,
-  validateJobs,
-} from '../discovery'
+import { asRealRedlock, closing, findContainers, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
+import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
 import { findTick, type Tick } from './find-tick'
 
@@ -39,59 +32,80 @@ type Claim =
 
 /** Calls the job's method on `object`, unless this process has to skip the tick. */
 export async function runTick(job: Job, object: object): Promise<void> {
-  const { decorator, where, property, key, maxHold } = job
-  const callMethod = (): unknown => Reflect.get(object, property).call(object)
+  const callMethod = (): unknown => Reflect.get(object, job.property).call(object)
   if (!job.isEnabled()) return void (await callMethod())
 
   // If a tick is due while Nest sets the job up, it fires just before the job is in the registry.
   await Promise.resolve()
 
-  const redlock = resolveRedlock(object, job.redlockName, `${decorator} on ${where}`)
-  const isShuttingDown = () => closing.has(unwrapProxy(redlock))
-  if (isShuttingDown()) return
+  const redlock = resolveRedlock(object, job.redlockName, `${job.decorator} on ${job.where}`)
+  if (closing.has(unwrapProxy(redlock))) return
 
   const [container] = findContainers(object) as [ModulesContainer]
   validateJobs(container)
 
-  const tick = findTick(getCronJob(container, job))
-  if (tick === undefined) return
+  const tick = findCurrentTick(container, job)
+  if (tick !== undefined) await runOnce(redlock, job, tick, callMethod)
+}
 
-  let claim: Claim | undefined
-  let hasStarted = false
-  const run = async (): Promise<unknown> => {
-    hasStarted = true
-    return rejectLazyResult(await callMethod(), `the result of ${where}`)
+/**
+ * The schedule is read at each tick, because the application may have changed it in the registry. There is a registry
+ * for each import of `ScheduleModule.forRoot()`, and the job of any of them may have fired.
+ */
+function findCurrentTick(container: ModulesContainer, { decorator, where, name }: Job): Tick | undefined {
+  const cronJobs = [...container.values()]
+    .map(({ providers }) => providers.get(SchedulerRegistry)?.instance as SchedulerRegistry | undefined)
+    .flatMap((registry) => registry?.getCronJobs().get(name) ?? [])
+  if (cronJobs.length === 0) {
+    throw new Error(`${decorator} on ${where}: the job must stay in the SchedulerRegistry under its name, "${name}"`)
   }
+
+  const ticks = cronJobs.flatMap((cronJob) => findTick(cronJob) ?? [])
+  return ticks.sort((a, b) => a.dueAt - b.dueAt).at(-1)
+}
+
+async function runOnce(redlock: ProvidedRedlock, job: Job, tick: Tick, callMethod: () => unknown): Promise<void> {
+  const { where, key, maxHold } = job
   const warnOfSkip = (reason: string) =>
     warnThrough(redlock, 'SKIPPED', `a tick of ${where} was skipped, because ${reason}`)
 
-  try {
-    claim = await claimTick(redlock, job, tick)
-    if (claim === 'lost') return
-    if (claim === 'too late') return warnOfSkip('it is too old to tell whether another process has run it')
-
-    // Without a claim, only a lock that lasts for its whole ttl keeps other processes from repeating the run.
-    const options = { maxHold, holdForTtl: claim === 'impossible' }
-    await callWithLockContext({ redlock, key, options, where }, run, (callback) =>
-      redlock.tryWithLock(key, resolveTtl(job, redlock), callback, options),
-    )
-    if (claim === 'won' && !hasStarted) warnOfSkip('another run still holds its lock')
-  } catch (error) {
-    // The scheduler logs every rejection as an error, but a tick that the shutdown has cut off is not one.
-    const isCutOff = !hasStarted && error instanceof RedlockClosedError && isShuttingDown()
-    if (!isCutOff) throw error
-    if (claim === 'won') warnOfSkip('the application is shutting down')
+  const untrack = trackTick(redlock)
+  let hasStarted = false
+  const run = async (): Promise<unknown> => {
+    hasStarted = true
+    untrack()
+    return rejectLazyResult(await callMethod(), `the result of ${where}`)
   }
-}
+  const tryToRun = (ttl: number, options: WithLockOptions) =>
+    callWithLockContext({ redlock, key, options, where }, run, (callback) =>
+      redlock.tryWithLock(key, ttl, callback, options),
+    )
 
-/** The schedule is read from the registry at each tick, because the application may have changed it there. */
-function getCronJob(container: ModulesContainer, { decorator, where, name }: Job) {
-  const registry = findInstance<SchedulerRegistry>(container, SchedulerRegistry)
-  if (registry !== undefined) return registry.getCronJob(name)
+  try {
+    const ttl = resolveTtl(job, redlock)
 
-  throw new Error(
-    `${decorator} on ${where}: the application has no SchedulerRegistry of the @nestjs/schedule that quorlock has loaded`,
-  )
+    switch (await claimTick(redlock, job, tick)) {
+      case 'won':
+        await tryToRun(ttl, { maxHold })
+        if (!hasStarted) warnOfSkip('another run still holds its lock')
+        break
+      case 'lost':
+        break
+      case 'too late':
+        warnOfSkip('it is too old to tell whether another process has run it')
+        break
+      case 'impossible':
+        // Only the lock can keep a late process from repeating the run. It has to be gone before the next tick.
+        await tryToRun(Math.min(ttl, (tick.nextDueAt - tick.dueAt) / 2), { maxHold, holdForTtl: true })
+    }
+  } catch (error) {
+    // The scheduler logs every rejection as an error, but a shutdown is not one.
+    const isCutOff = !hasStarted && error instanceof RedlockClosedError && closing.has(unwrapProxy(redlock))
+    if (!isCutOff) throw error
+    warnOfSkip('the application is shutting down')
+  } finally {
+    untrack()
+  }
 }
 
 /**

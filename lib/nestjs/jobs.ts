@@ -1,0 +1,87 @@
+// What RedlockModule does for the jobs of @DistributedCron: it checks them at start-up, and waits for their ticks at
+// shutdown. Unlike the folder `schedule`, this file does not load `@nestjs/schedule`.
+
+import { MetadataScanner, type ModulesContainer } from '@nestjs/core'
+import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
+import { withTimeout } from '../runtime/clock'
+import { unwrapProxy } from '../runtime/symbols'
+import type { Job } from './declarations'
+import { getDeclarations, listProviders, type ProvidedRedlock } from './discovery'
+
+/** Follows the name of a job's method in the name of the method that the scheduler calls. */
+export const TICK_SUFFIX = ' (tick)'
+
+/** Where `@Cron` stores its options. Before version 12, the scheduler silently drops one of two jobs with one name. */
+const CRON_OPTIONS_METADATA = 'SCHEDULE_CRON_OPTIONS'
+
+const containersWithValidJobs = new WeakSet<ModulesContainer>()
+
+/** For each Redlock, the ticks that have been neither started nor skipped yet. */
+const startingTicks = new WeakMap<object, Set<Promise<void>>>()
+
+/** Throws if Nest would leave out a job. Without RedlockModule, the first tick has to check that. */
+export function validateJobs(container: ModulesContainer): void {
+  if (containersWithValidJobs.has(container)) return
+
+  // An alias provides the same object again.
+  const providers = [...new Map(listProviders(container).map((it) => [it.instance ?? it, it])).values()]
+
+  for (const provider of providers) {
+    for (const { decorator, where, name } of getJobs(provider)) {
+      if (!provider.isDependencyTreeStatic()) {
+        const hint = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
+        throw new Error(
+          `${decorator} on ${where}: Nest runs no job of a class that needs a request-scoped provider. ${hint}`,
+        )
+      }
+
+      const namesakes = providers.flatMap((other) => findCronMethods(other, name))
+      if (namesakes.length > 1) {
+        const hint = 'Give each job its own name, and provide its class only once'
+        throw new Error(`${decorator} on ${where}: the name "${name}" is used by ${namesakes.join(' and ')}. ${hint}`)
+      }
+    }
+  }
+  containersWithValidJobs.add(container)
+}
+
+/** The scheduler also finds the jobs of objects that come from a factory, or are provided as a value. */
+function getPrototype({ instance, metatype }: InstanceWrapper): object | null | undefined {
+  return instance ? Object.getPrototypeOf(instance) : metatype?.prototype
+}
+
+function getJobs(provider: InstanceWrapper): Job[] {
+  return getDeclarations(getPrototype(provider)).filter((it): it is Job => it.kind === 'job' && it.isEnabled())
+}
+
+/** Names the methods of a provider that the scheduler registers under this name, whether with our decorator or not. */
+function findCronMethods(provider: InstanceWrapper, name: string): string[] {
+  const prototype = getPrototype(provider)
+  if (!prototype) return []
+
+  return new MetadataScanner()
+    .getAllMethodNames(prototype)
+    .filter((method) => Reflect.getMetadata(CRON_OPTIONS_METADATA, Reflect.get(prototype, method))?.name === name)
+    .map((method) => `${prototype.constructor.name}.${method.replace(TICK_SUFFIX, '')}`)
+}
+
+/** Makes the shutdown wait for a tick, until the returned function is called. */
+export function trackTick(redlock: ProvidedRedlock): () => void {
+  const ticks = startingTicks.get(unwrapProxy(redlock)) ?? new Set()
+  let settle = () => {}
+  const tick = new Promise<void>((resolve) => {
+    settle = resolve
+  })
+
+  startingTicks.set(unwrapProxy(redlock), ticks.add(tick))
+  return () => {
+    ticks.delete(tick)
+    settle()
+  }
+}
+
+/** The other processes skip a tick that this one has claimed, so it has to start before the Redlock closes. */
+export async function waitForTicks(redlock: ProvidedRedlock, timeoutMs: number): Promise<void> {
+  const ticks = startingTicks.get(unwrapProxy(redlock))
+  if (ticks?.size) await withTimeout(timeoutMs, Promise.all(ticks), 'ticks did not start')
+}
