@@ -508,6 +508,22 @@ export const mutants = {
     'A process that has released a lock requests it again at once, although another waiter was notified.',
     ['acquire/mod.rs', 'self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds()', 'false'],
   ],
+  RenewsBeyondMaxHold: [
+    'Renewals ignore maxHold.',
+    [
+      'held/renewal.rs',
+      'context.now() + params.max_hold.unwrap_or(context.config().max_hold)',
+      'context.now() + Duration::from_secs(86_400)',
+    ],
+  ],
+  RenewsDuringStall: [
+    'Renewals go on although the event loop has been blocked for the stall limit.',
+    ['held/renewal.rs', 'silent_for > stall_limit', 'false'],
+  ],
+  HandoverDropsExtension: [
+    'An extend() that is still in flight gets no answer when its lock is handed over.',
+    ['engine/handover.rs', 'lease.quorum_lease.has_manual_extension()', 'false'],
+  ],
   NeverBackfills: [
     'A call that is blocked on one key holds up its other keys for its whole wait.',
     ['acquire/backfill.rs', 'now >= backfill.starts_at', 'false'],

@@ -21,6 +21,9 @@ export const rules = {
   job_runs:
     'Of several simultaneous calls of `tryWithLock`, one gets the lock and the others skip, even if the votes are split.',
   bounded_wait: 'Each call acquires its lock or fails within its wait time, plus a few round timeouts.',
+  one_answer: 'Each acquire, cancellation, extension and release gets exactly one answer.',
+  renewals_stop:
+    'A lock is not renewed beyond `maxHold`, nor for long after its event loop has been blocked for `stallLimit`.',
   no_leaks: 'Each history ends, and leaves no call, slot, local queue, timer, lock key or used ticket behind.',
   cancel_is_final: 'A cancelled call never acquires the lock.',
   local_fairness:

@@ -26,8 +26,9 @@ use tokio::time::timeout;
 
 use crate::admin_client::AdminClient;
 use crate::rng::Rng;
-use crate::world::call::KEYS;
 
+/// There are only a few keys, so that requests often meet.
+const KEYS: [&str; 3] = ["a", "b", "c"];
 /// When half of the histories begin, in microseconds since the Unix epoch.
 const ORDINARY_START_US: u64 = 1_763_000_000_123_456;
 /// When the other half begin: 5 s before timestamps, and thus fencing tokens, gain a digit. This exposes tokens that

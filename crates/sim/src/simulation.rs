@@ -10,7 +10,7 @@ use crate::plan::generate::generate_plan;
 use crate::plan::{DataLoss, Fault, FaultKind, Plan, Trigger};
 use crate::rng::Rng;
 use crate::trace::Trace;
-use crate::world::call::Calls;
+use crate::world::call::{Calls, KEY_MASK_COUNT, KEYS};
 use crate::world::link::Link;
 use crate::world::process::Process;
 use crate::world::server::SimServer;
@@ -131,9 +131,9 @@ pub(crate) struct Simulation {
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
     /// For `progress`: since when each key has been free although a call waits for it.
-    pub(crate) idle_since: [Option<Time>; 3],
+    pub(crate) idle_since: [Option<Time>; KEYS.len()],
     /// For `succession`: since when each set of keys has been free, by key mask. `Time::MAX` while a key is taken.
-    pub(crate) free_since: [Time; 8],
+    pub(crate) free_since: [Time; KEY_MASK_COUNT],
     /// For `succession`: since when calls have waited while no call holds any lock. Otherwise `Time::MAX`.
     pub(crate) unheld_since: Time,
 }
@@ -185,8 +185,8 @@ impl Simulation {
             violation: None,
             hold_until: BTreeMap::new(),
             tokens: BTreeMap::new(),
-            idle_since: [None; 3],
-            free_since: [0; 8],
+            idle_since: [None; _],
+            free_since: [0; _],
             unheld_since: Time::MAX,
             plan,
         }

@@ -32,7 +32,7 @@ impl Simulation {
     pub(super) fn check_overtaking(&mut self, process: usize, key_mask: u8) {
         if self.plan.has_semaphores {
             // Permits change hands all the time, so one of them may always be free. A grant counts as progress.
-            self.idle_since = [None; 3];
+            self.idle_since = [None; _];
         }
         if !self.plan.is_contended || !self.plan.can_notify {
             return;
@@ -52,7 +52,7 @@ impl Simulation {
         self.processes[process].overtake_counts[usize::from(key_mask)] = 0;
         let is_excused = self.is_overtaking_excused();
         for rival in (0..self.processes.len()).filter(|rival| *rival != process) {
-            for mask in (1..8).filter(|mask| mask & key_mask != 0) {
+            for mask in self.calls.key_masks.clone().into_iter().filter(|mask| mask & key_mask != 0) {
                 // The final probes wait behind the calls of their own process, so other processes do not overtake them.
                 let is_overtaken =
                     !is_excused && self.waiters_for(mask).any(|call| call.op.process == rival && !call.is_probe);
@@ -91,7 +91,7 @@ impl Simulation {
         }
         self.check_unaccepted_grants();
 
-        for mask in 1..8 {
+        for mask in self.calls.key_masks.clone() {
             let Some(permit_count) = self.waiters_for(mask).map(|call| call.op.mode.permit_count()).min() else {
                 continue;
             };

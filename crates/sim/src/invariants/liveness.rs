@@ -89,7 +89,7 @@ impl Simulation {
     /// Restarts the measurement of idle time after a late reply, which can make a round fail although the key is free.
     pub(crate) fn excuse_late_reply(&mut self, elapsed: Duration, request: &InFlightRequest) {
         if self.is_overdue_acquire(elapsed, request) {
-            self.idle_since = [None; 3];
+            self.idle_since = [None; _];
         }
     }
 

@@ -4,12 +4,15 @@
 //! that they concern, such as a grant or a failure, and the simplest of these live in `world/workload.rs`.
 //!
 //! - [`safety`] checks that locks, tokens and errors are correct.
+//! - [`answers`] checks that each request gets one answer, and [`renewal`] that renewals stop in time.
 //! - [`tickets`] checks that a transferred lock reaches one receiver, with nobody in between.
 //! - [`liveness`] checks that waiters make progress.
 //! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
 
+pub(crate) mod answers;
 pub(crate) mod fairness;
 pub(crate) mod liveness;
+pub(crate) mod renewal;
 pub(crate) mod safety;
 pub(crate) mod tickets;
 pub(crate) mod time_slice;
@@ -22,6 +25,7 @@ impl Simulation {
     pub(crate) fn check_invariants(&mut self) {
         if self.violation.is_none() {
             self.check_holders();
+            self.check_renewals_stop();
             self.check_progress();
             self.check_succession();
         }

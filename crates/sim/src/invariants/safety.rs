@@ -402,10 +402,7 @@ impl Simulation {
         self.check_used_tickets_removed();
         self.now += self.plan.config.max_ttl.as_nanos() as Time * 2 + 10 * SECOND;
 
-        if let Some(call) = self.calls.open.first() {
-            let message = format!("call {call} never ended: {:?}", self.calls.all[*call].state);
-            self.violate("no_leaks", message);
-        }
+        self.check_all_answered();
 
         for index in 0..self.processes.len() {
             let process = &self.processes[index];

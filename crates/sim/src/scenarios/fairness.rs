@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
-use super::{acquire, allow_long_holds, partition};
+use super::{acquire, allow_long_holds, draw_process, partition};
 use crate::clock::{Clock, MS, SECOND, Time};
 use crate::plan::faults::throttle;
 use crate::plan::{Cancel, DataLoss, Fault, FaultKind, Op, PauseLength, Plan};
@@ -158,7 +158,7 @@ fn cut_off(process: usize, node: usize, end: Time) -> [Fault; 2] {
 /// Tries to starve an exclusive waiter.
 ///
 /// Shared holders overlap so that the key is never free, and one of them holds it for longer than its ttl. An exclusive
-/// waiter in another process must acquire the key soon after that long holder ends, and its intent lock must not cost
+/// waiter in any process must acquire the key soon after that long holder ends, and its intent lock must not cost
 /// the long holder its lock.
 pub(super) fn wait_behind_shared_holders(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.faults.clear();
@@ -175,7 +175,12 @@ pub(super) fn wait_behind_shared_holders(rng: &mut Rng, plan: &mut Plan, ops: &m
     let long_hold = 5 * SECOND;
     let tail = 3 * SECOND;
     let interval = (20 + 4 * plan.latency.round_trip_ms()) * MS;
-    let acquire_shared = |at, hold_for| Op { mode: LockMode::Shared, renew: true, ..acquire(plan, 0, at, hold_for) };
+    let reader_count = 1 + rng.index(plan.processes.len());
+    let mut acquire_shared = |at, hold_for| Op {
+        mode: LockMode::Shared,
+        renew: true,
+        ..acquire(plan, rng.index(reader_count), at, hold_for)
+    };
     *ops = (0..(long_hold + tail) / interval).map(|nth| acquire_shared(start + nth * interval, 3 * interval)).collect();
     ops.push(acquire_shared(start, long_hold));
 
@@ -183,7 +188,7 @@ pub(super) fn wait_behind_shared_holders(rng: &mut Rng, plan: &mut Plan, ops: &m
     let at = start + SECOND + rng.below(SECOND);
     let wait = Duration::from_nanos(start + long_hold + 2 * SECOND - at);
     let retry = RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_millis(200));
-    ops.push(Op { retry, ..acquire(plan, 1, at, MS) });
+    ops.push(Op { retry, ..acquire(plan, draw_process(rng, plan), at, MS) });
 
     ops.sort_by_key(|op| op.at);
     plan.heal_at = start + long_hold + 2 * tail;

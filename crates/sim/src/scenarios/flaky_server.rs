@@ -13,7 +13,6 @@ use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Fault, FaultKind, Op, Plan};
 use crate::rng::Rng;
 use crate::simulation::Simulation;
-use crate::world::call::KEYS;
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_US: i64 = 24 * HOUR_MS * 1000;
@@ -61,7 +60,7 @@ pub(super) fn lose_keys_repeatedly(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec
         .into_iter()
         .map(|at| {
             let kind = match rng.below(3) {
-                0 => FaultKind::Delete { server: flaky, key: rng.index(KEYS.len()) as u8 },
+                0 => FaultKind::Delete { server: flaky, key: rng.below(key_count) as u8 },
                 1 => FaultKind::Flush { server: flaky, fences: rng.percent(50) },
                 _ => {
                     let ms = if clock_error_ms == 0 { rng.pick(&[-HOUR_MS, HOUR_MS]) } else { -clock_error_ms };

@@ -38,6 +38,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.is_scenario = true;
     match choice {
         15..17 if has_rivals && has_guard => restarts::lose_fence_with_skewed_clocks(rng, plan, ops, servers),
+        17 | 18 => overload::hang_holder(rng, plan, ops),
         19 | 20 => overload::delay_replies(rng, plan, ops, servers),
         21 if has_rivals => fairness::wait_behind_shared_holders(rng, plan, ops),
         22 if has_rivals && rng.percent(50) => fairness::contend_with_handovers(rng, plan, ops),
@@ -86,6 +87,10 @@ fn draw_server_roles(rng: &mut Rng) -> [usize; 3] {
     let mut servers = [0, 1, 2];
     servers.rotate_left(rng.index(3));
     servers
+}
+
+fn draw_process(rng: &mut Rng, plan: &Plan) -> usize {
+    rng.index(plan.processes.len())
 }
 
 /// All processes are restored from one snapshot. They have the same clock and the same random numbers, and they

@@ -1,10 +1,10 @@
-//! A scenario with overloaded servers, which reply to every request, but only after the node timeout.
+//! Scenarios with servers or holders that are overloaded.
 
 use std::time::Duration;
 
-use super::{acquire, allow_long_holds};
-use crate::clock::{MS, SECOND};
-use crate::plan::{Fault, FaultKind, Op, Plan};
+use super::{acquire, allow_long_holds, draw_process};
+use crate::clock::{MS, SECOND, Time};
+use crate::plan::{Fault, FaultKind, Op, Plan, Trigger};
 use crate::rng::Rng;
 
 /// Two locks are held for several ttls while a quorum of servers is slow. Each renewal is still acknowledged long
@@ -28,10 +28,33 @@ pub(super) fn delay_replies(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, s
         .collect();
 
     // The delay must exceed `Plan::longest_timeout`, which is 400 ms here.
-    plan.faults = servers[..2]
+    plan.faults = servers[..rng.between(2, 3) as usize]
         .iter()
         .map(|&server| {
             Fault::at(start + SECOND, FaultKind::Lag { server, delay: rng.between(410, 900) * MS, duration })
         })
         .collect();
+}
+
+/// A holder works for far longer than `maxHold`, or blocks its event loop for far longer than the stall limit.
+pub(super) fn hang_holder(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    allow_long_holds(plan);
+    let limit = plan.config.max_ttl * rng.between(1, 4) as u32;
+    let duration = 4 * limit.as_nanos() as Time;
+    let start = rng.below(SECOND) + MS;
+    let process = draw_process(rng, plan);
+
+    if rng.percent(50) {
+        plan.config.max_hold = limit;
+    } else {
+        plan.config.stall_limit = limit;
+        let kind = FaultKind::Stall { process, duration };
+        plan.faults.push(Fault { trigger: Trigger::Granted { process, nth: 1 }, kind });
+    }
+
+    *ops = vec![
+        Op { renew: true, ..acquire(plan, process, start, duration) },
+        acquire(plan, draw_process(rng, plan), start + rng.below(duration), MS),
+    ];
+    plan.heal_at = start + duration;
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use quorlock_core::{Overtime, RetryPolicy};
 
 use super::young_servers::acquire_for;
-use super::{draw_servers, partition, restart, synchronize_clocks, use_long_quarantine};
+use super::{draw_process, draw_servers, partition, restart, synchronize_clocks, use_long_quarantine};
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Fault, FaultKind, Op, Plan, Transfer, Trigger};
 use crate::rng::Rng;
 
-/// Four processes try the same job at the same moment, and their requests overtake each other.
+/// Up to six calls try the same job at the same moment, and their requests overtake each other.
 pub(super) fn split_vote(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     use_healthy_servers(rng, plan);
     plan.processes.resize(4, plan.servers[0].clone());
@@ -24,7 +24,7 @@ pub(super) fn split_vote(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         overtime,
         ..acquire_for(plan, process, SECOND, 3 * SECOND, 2 * SECOND)
     };
-    *ops = (0..4).map(try_job).collect();
+    *ops = (0..rng.between(3, 6)).map(|_| try_job(draw_process(rng, plan))).collect();
 }
 
 /// Servers stall, or are cut off from the only receiver, in the middle of its round. That ends before its ttl does.
@@ -32,21 +32,22 @@ pub(super) fn disturb_receiver(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>
     let servers = use_healthy_servers(rng, plan);
     plan.failure_violates = Some("ticket_honoured");
     plan.heal_at = 6 * SECOND;
+    let process = draw_process(rng, plan);
 
     for &server in &servers[..1 + rng.index(servers.len())] {
         let duration = rng.below(2 * SECOND);
         let kind = rng.pick(&[
             FaultKind::FreezeServer { server, duration },
-            FaultKind::Partition { process: 1, node: server, blocks_requests: false, blocks_replies: true, duration },
-            FaultKind::ResetConnection { process: 1, node: server, delivers_in_flight: true, delay: 0 },
-            partition(1, server, duration),
+            FaultKind::Partition { process, node: server, blocks_requests: false, blocks_replies: true, duration },
+            FaultKind::ResetConnection { process, node: server, delivers_in_flight: true, delay: 0 },
+            partition(process, server, duration),
         ]);
         plan.faults.push(Fault { trigger: Trigger::TicketPresented { nth: 1 }, kind });
     }
 
     let ttl = 5 * SECOND;
-    let receiver = acquire_for(plan, 1, SECOND, ttl, MS);
-    *ops = vec![send(plan, MS, ttl, vec![receiver]), acquire_for(plan, 0, SECOND, ttl, MS)];
+    let receiver = acquire_for(plan, process, SECOND, ttl, MS);
+    *ops = vec![send(plan, MS, ttl, vec![receiver]), acquire_for(plan, draw_process(rng, plan), SECOND, ttl, MS)];
 }
 
 /// Servers restart before and after a transfer, so that its receivers need a wide round. If a quorum keeps the ticket and
@@ -64,7 +65,7 @@ pub(super) fn redeem_during_rollout(rng: &mut Rng, plan: &mut Plan, ops: &mut Ve
     plan.faults.extend(forgetful.iter().map(|server| restart(sent_at + 6 * SECOND, *server, MS)));
 
     let delay = 6 * SECOND + rng.below(3 * SECOND);
-    let mut receivers = vec![acquire_for(plan, 1, delay, ttl, MS)];
+    let mut receivers = vec![acquire_for(plan, draw_process(rng, plan), delay, ttl, MS)];
     if is_orderly {
         plan.failure_violates = Some("ticket_honoured");
     } else {
@@ -76,7 +77,8 @@ pub(super) fn redeem_during_rollout(rng: &mut Rng, plan: &mut Plan, ops: &mut Ve
             plan.faults.push(Fault { trigger: Trigger::TicketPresented { nth: 1 }, kind });
         }
     }
-    *ops = vec![send(plan, sent_at, ttl, receivers), acquire_for(plan, 0, sent_at + 5 * SECOND, ttl, MS)];
+    let stranger = acquire_for(plan, draw_process(rng, plan), sent_at + 5 * SECOND, ttl, MS);
+    *ops = vec![send(plan, sent_at, ttl, receivers), stranger];
 }
 
 /// Gives the plan three or five servers that are fast enough and have the right time, and returns them in a random order.

@@ -293,7 +293,7 @@ fn hold_on_bare_quorum(rng: &mut Rng, plan: &mut Plan, servers: &[usize], at: Ti
 /// Adds calls with these ttls, most of them after the first call.
 fn add_rivals(rng: &mut Rng, plan: &Plan, ops: &mut Vec<Op>, ttls: &[Time]) {
     for _ in 0..rng.between(2, 6) {
-        let process = 1 + rng.index(plan.processes.len() - 1);
+        let process = if rng.percent(15) { 0 } else { 1 + rng.index(plan.processes.len() - 1) };
         let earliest = if rng.percent(80) { ops[0].at } else { 0 };
         let at = rng.between(earliest, plan.heal_at);
         let ttl = rng.pick(ttls);

@@ -3,7 +3,7 @@
 //! This record is independent of the engine's own state, so the invariants can compare the two. [`super::workload`]
 //! updates it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorlock_core::{Instant, Keys, LockId, SlotIndex};
 
@@ -11,7 +11,9 @@ use crate::clock::Time;
 use crate::plan::Op;
 
 /// The keys that calls can lock. In a *key mask*, bit `n` stands for `KEYS[n]`.
-pub(crate) const KEYS: [&str; 3] = ["a", "b", "c"];
+pub(crate) const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
+/// How many key masks there are, including the empty one.
+pub(crate) const KEY_MASK_COUNT: usize = 1 << KEYS.len();
 
 /// Returns the Redis key of a semaphore's permit. Permit 0 uses the key itself, as an exclusive lock does.
 ///
@@ -61,6 +63,8 @@ pub(crate) struct Call {
     /// How many steps the engine had made when the call started.
     pub(crate) first_step: u32,
     pub(crate) hold: Option<Hold>,
+    /// Whether the call has asked for an extension, and has had no answer yet.
+    pub(crate) is_extending: bool,
     /// Whether this is one of the [final calls](super::heal) that must succeed.
     pub(crate) is_probe: bool,
     /// For a receiver, the index of its [ticket](super::transfer::TicketRecord).
@@ -102,7 +106,8 @@ pub(crate) struct Calls {
     started_count: u64,
     /// The latest call that holds each lock id. A handover passes the id on from call to call.
     holder_by_id: BTreeMap<[u8; 16], usize>,
-    has_multi_key_call: bool,
+    /// The sets of keys that calls lock.
+    pub(crate) key_masks: BTreeSet<u8>,
 }
 
 impl Calls {
@@ -116,7 +121,7 @@ impl Calls {
 
     /// Adds a call that has not started yet, and returns its index.
     pub(crate) fn add(&mut self, op: Op, is_probe: bool) -> usize {
-        self.has_multi_key_call |= op.keys.count_ones() > 1;
+        self.key_masks.insert(op.keys);
 
         self.all.push(Call {
             keys: keys_from_mask(op.keys),
@@ -128,6 +133,7 @@ impl Calls {
             order: 0,
             first_step: 0,
             hold: None,
+            is_extending: false,
             is_probe,
             ticket: None,
         });
@@ -141,7 +147,7 @@ impl Calls {
 
     /// Whether any call locks several keys at once.
     pub(crate) fn has_multi_key_call(&self) -> bool {
-        self.has_multi_key_call
+        self.key_masks.iter().any(|mask| mask.count_ones() > 1)
     }
 
     /// Records that a call has started, and returns its [`Call::order`].

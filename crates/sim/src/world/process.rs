@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorlock_core::{ClientId, Config, Engine, Instant, Platform, SlotIndex};
 
+use super::call::KEY_MASK_COUNT;
 use crate::clock::{Clock, Time};
 use crate::event::SimEvent;
 use crate::invariants::time_slice::TimeSlice;
@@ -15,6 +16,7 @@ use crate::rng::Rng;
 /// makes the calls and handles the events that the engine emits. A *pause* suspends both threads, as `SIGSTOP` does. A
 /// *stall* blocks only the JavaScript thread, as a long synchronous computation does, so the engine keeps running.
 pub(crate) struct Process {
+    pub(crate) config: Config,
     pub(crate) engine: Engine,
     pub(crate) platform: SimPlatform,
     pub(crate) clock: Clock,
@@ -47,7 +49,7 @@ pub(crate) struct Process {
     /// For `local_fairness`: the latest time slice of each key mask.
     pub(crate) time_slices: BTreeMap<u8, TimeSlice>,
     /// For `order` and `starvation`: how often other processes have overtaken this one while it waits, by key mask.
-    pub(crate) overtake_counts: [u32; 8],
+    pub(crate) overtake_counts: [u32; KEY_MASK_COUNT],
     /// When a pause, a stall or a crash last began or ended, or 0 if none has.
     pub(crate) disrupted_at: Time,
     /// When the process last connected to a node.
@@ -64,6 +66,7 @@ impl Process {
         let rng = Rng::new(seed, 1000 + stream * 100 + u64::from(incarnation));
 
         Self {
+            config: config.clone(),
             engine,
             platform: SimPlatform { rng, unix_micros: clock.wall(now) },
             clock: clock.clone(),
@@ -81,7 +84,7 @@ impl Process {
             grant_count: 0,
             step_count: 0,
             time_slices: BTreeMap::new(),
-            overtake_counts: [0; 8],
+            overtake_counts: [0; _],
             disrupted_at: 0,
             connected_at: 0,
             dns_changed_at: 0,

@@ -73,7 +73,7 @@ impl Simulation {
         let slot = call.slot;
 
         // The next call of this process only now begins to compete with other processes.
-        self.processes[process].overtake_counts = [0; 8];
+        self.processes[process].overtake_counts = [0; _];
 
         self.trace.record(self.now, [11, process as u64, index as u64], || format!("call {index} is cancelled"));
         self.step(process, EngineInput::Cancel { slot });
@@ -127,6 +127,7 @@ impl Simulation {
             format!("process {process} receives an event for call {index}: {:?}", event.kind)
         });
 
+        self.check_answer(index, event.kind);
         match event.kind {
             ClientEventKind::Granted => self.on_granted(process, index, event),
             ClientEventKind::Failed(failure) => self.on_failed(process, index, event.slot, failure),
@@ -244,11 +245,12 @@ impl Simulation {
 
     /// Extends a call's lock manually, unless the call has released it.
     pub(crate) fn extend_call(&mut self, index: usize) {
-        let call = &self.calls.all[index];
+        let call = &mut self.calls.all[index];
         let Some((_, ttl)) = call.op.extend else { return };
         if call.state != CallState::Held {
             return;
         }
+        call.is_extending = true;
 
         let process = call.op.process;
         let slot = call.slot;
