@@ -524,6 +524,18 @@ export const mutants = {
     'An extend() that is still in flight gets no answer when its lock is handed over.',
     ['engine/handover.rs', 'lease.quorum_lease.has_manual_extension()', 'false'],
   ],
+  WindowStartsOpen: [
+    'The admission window begins at its largest size.',
+    ['context.rs', 'Admission::new(config.initial_window)', 'Admission::new(1024)'],
+  ],
+  WindowGrowsUnused: [
+    'Fast rounds widen the admission window even while it is not used, and it never shrinks back.',
+    ['queue/admission.rs', '2 * (self.in_flight.len() + self.waiting.len()) >= self.window', 'true'],
+  ],
+  SendsLostRounds: [
+    'A round that cannot win is still sent to the remaining nodes.',
+    ['redlock/round.rs', 'round.tally.result_by(rule, &context.config) != VoteResult::Rejected', 'true'],
+  ],
   NeverBackfills: [
     'A call that is blocked on one key holds up its other keys for its whole wait.',
     ['acquire/backfill.rs', 'now >= backfill.starts_at', 'false'],

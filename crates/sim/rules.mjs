@@ -47,6 +47,8 @@ export const rules = {
   free_keys_stay_usable:
     'A call for several keys that waits for a long holder of one of them holds up calls for the others for less than a second.',
   several_keys_get_turn: 'A call for several keys does not starve behind steady calls for its single keys.',
+  burst_is_served: 'A burst of calls that slow servers can handle within half of its wait is served in full.',
+  no_lost_rounds: 'A round that cannot win, because too many nodes are down, is not sent to the healthy ones.',
   progress: 'A key or a permit does not stay free for long while a call waits for it.',
   liveness: 'Once the faults have ended and a quorum works, each process can acquire each key.',
 }

@@ -54,7 +54,7 @@ export interface Vote {
    * - `granted`: the node voted for the lock.
    * - `refused`: the node voted against it, usually because another call holds the key.
    * - `faulted`: the node could not vote.
-   * - `pending`: the node had not replied yet, for example to the extension of a lock that was then lost.
+   * - `pending`: the node had not replied yet, or was not asked because too few other nodes could vote.
    */
   readonly vote: 'granted' | 'refused' | 'faulted' | 'pending'
 

@@ -443,8 +443,8 @@ impl Acquisition {
     /// When [`tick`](Self::tick) is due next.
     pub(crate) fn timer(&self) -> Option<Instant> {
         match self.phase {
-            Phase::QueuedLocally => self.deadlines.overall(),
-            Phase::AwaitingAdmission => self.effective_deadline(),
+            // An outage that the call has seen may be over by now. If not, the lost rounds soon empty the window.
+            Phase::QueuedLocally | Phase::AwaitingAdmission => self.deadlines.overall(),
             Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline } => Some(deadline),
             Phase::BackingOff { until } => Some(until),
             Phase::Voting => Some(self.round.timer()),
@@ -478,9 +478,6 @@ impl Acquisition {
 
         if let Some(next) = self.follow_delegate(context) {
             return next;
-        }
-        if self.would_waste_ticket(context.common) {
-            return self.fail(context.common);
         }
         self.deadlines.on_round_begun(context.now() + context.config().round_timeout(self.params.ttl));
 
@@ -580,7 +577,7 @@ impl Acquisition {
         }
         result = self.round.result_with_ticket(result, context.quorum());
 
-        if result != VoteResult::Pending {
+        if result != VoteResult::Pending && self.round.was_sent() {
             let now = context.now();
             let timeout = context.config().round_timeout(self.params.ttl);
             context.common.admission.on_round_finished(now, self.round.sent_at(), timeout);

@@ -32,28 +32,11 @@ impl Acquisition {
         self.params.ticket.is_some()
     }
 
-    /// A round that cannot win would only put the call's ticket at risk.
-    pub(super) fn would_waste_ticket(&self, context: &EngineContext) -> bool {
-        self.has_ticket() && !self.has_enough_voters(context)
-    }
-
     /// How a round with this rule redeems the call's ticket, if it has one.
     pub(super) fn redemption(&self, context: &EngineContext, rule: RoundRule) -> Option<Redemption> {
         let ticket = self.params.ticket?;
         let needs_extra_votes = rule != RoundRule::Normal || context.membership.needs_all_nodes();
         Some(Redemption::new(ticket, needs_extra_votes))
-    }
-
-    /// Whether a round that began now would ask enough nodes to win. Like the round, this goes by the last refresh of the
-    /// node table, so a quarantine counts until the engine's timer has ended it.
-    fn has_enough_voters(&self, context: &EngineContext) -> bool {
-        let nodes = context.nodes();
-        let rule = self.choose_rule(context);
-        let is_too_young = |node| rule == RoundRule::Normal && nodes.young_voters().contains(node);
-        let is_asked =
-            |node: &usize| nodes.error(*node).is_none() && !nodes.is_connecting(*node) && !is_too_young(*node);
-
-        (0..nodes.len()).filter(is_asked).count() >= rule.votes_needed(context.config())
     }
 
     /// Releases a ticket that has been redeemed for `lease`. A node that has missed the round would otherwise be unable to

@@ -26,6 +26,9 @@ pub struct Config {
     pub stall_limit: Duration,
     /// For how long this process may hand a key from call to call before it yields to other processes.
     pub time_slice: Duration,
+    /// How many rounds may be in flight at the beginning of a burst. Only the simulator varies this, because its few calls
+    /// would not fill the usual window.
+    pub initial_window: usize,
     /// Whether each holder gets a fencing token, which is larger than those of all earlier holders.
     pub fencing: bool,
     /// The longest TTL that any process requests. It determines the length of a [quarantine](Self::quarantine).
@@ -49,6 +52,7 @@ impl Config {
             max_hold: Duration::from_secs(600),
             stall_limit: Duration::from_secs(60),
             time_slice: Duration::from_millis(50),
+            initial_window: 32,
             fencing: false,
             max_ttl: Duration::from_secs(60),
             restart_guard: if node_count > 2 { RestartGuard::Observed } else { RestartGuard::Reclaim },

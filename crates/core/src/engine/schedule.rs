@@ -103,7 +103,9 @@ impl Engine {
     /// is its priority.
     pub(super) fn try_admit(&mut self, call: SlotId, round: u32, deadline: Instant) -> bool {
         let slots = &self.slots;
-        self.context.admission.try_admit((call, round), deadline, |round| is_round_active(slots, round))
+        self.context
+            .admission
+            .try_admit(self.context.redlock.now, (call, round), deadline, |round| is_round_active(slots, round))
     }
 
     fn next_admitted(&mut self) -> Option<SlotId> {

@@ -2,8 +2,12 @@
 //!
 //! Nodes that receive too many requests at once reply after the rounds have timed out, so that no call gets its lock
 //! although the nodes are working at full speed. As with congestion collapse in a network, the remedy is a window that
-//! adapts by additive increase and multiplicative decrease (AIMD, as in TCP): each fast round widens the window by one,
-//! and a slow round halves it.
+//! adapts as TCP's does:
+//!
+//! - It begins small, and each fast round widens it by one, so it doubles with each round trip (slow start, RFC 5681).
+//! - A slow round halves it. Rounds count as slow well before they time out, as in delay-based congestion control.
+//! - It only grows while it is used, and shrinks back when it is not (RFC 7661). Otherwise a trickle of fast calls would
+//!   leave it wide open for the next burst.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
@@ -11,10 +15,11 @@ use core::time::Duration;
 use crate::slab::SlotId;
 use crate::time::Instant;
 
-/// The initial and largest window. It is small in the simulator, whose few calls would otherwise never fill it.
-const MAX_WINDOW: usize = if cfg!(feature = "simulator") { 4 } else { 1024 };
-/// The smallest window, however slow the nodes are.
-const MIN_WINDOW: usize = MAX_WINDOW / 32 + 1;
+const MAX_WINDOW: usize = 1024;
+/// However slow the nodes are, the window keeps this share of its initial size.
+const MIN_WINDOW_DIVISOR: usize = 8;
+/// A window that has not been half full for this long no longer says what the nodes can take.
+const UNUSED_WINDOW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Identifies a round by its call and its number within that call.
 pub(crate) type RoundId = (SlotId, u32);
@@ -31,8 +36,11 @@ pub(crate) struct Admission {
     in_flight: VecDeque<RoundId>,
     /// The waiting calls, ordered by deadline and then by arrival.
     waiting: BTreeSet<(Instant, u64, SlotId)>,
-    /// How many rounds may be in flight, from [`MIN_WINDOW`] to [`MAX_WINDOW`].
+    /// How many rounds may be in flight.
     window: usize,
+    initial_window: usize,
+    /// When the window was last at least half full.
+    used_at: Instant,
     /// When the window was last halved. Rounds that began earlier must not shrink it again, because their duration says
     /// nothing about the smaller window.
     halved_at: Option<Instant>,
@@ -44,26 +52,14 @@ pub(crate) struct Admission {
     last_arrival: u64,
 }
 
-impl Default for Admission {
-    fn default() -> Self {
-        Self {
-            in_flight: VecDeque::new(),
-            waiting: BTreeSet::new(),
-            window: MAX_WINDOW,
-            halved_at: None,
-            min_rtt: Duration::MAX,
-            sweep_counter: 0,
-            last_arrival: 0,
-        }
-    }
-}
-
 impl core::hash::Hash for Admission {
     /// For the model checker, which merges states with equal hashes. The pattern must name every field.
     fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
         let Self {
-            // These only determine the size of the window. A model has too few calls to fill even `MIN_WINDOW`.
+            // These only determine the size of the window. A model has too few calls to fill even the smallest.
             window: _,
+            initial_window: _,
+            used_at: _,
             halved_at: _,
             min_rtt: _,
             in_flight,
@@ -77,9 +73,33 @@ impl core::hash::Hash for Admission {
 }
 
 impl Admission {
+    pub(crate) fn new(initial_window: usize) -> Self {
+        Self {
+            in_flight: VecDeque::new(),
+            waiting: BTreeSet::new(),
+            window: initial_window,
+            initial_window,
+            used_at: Instant::ZERO,
+            halved_at: None,
+            min_rtt: Duration::MAX,
+            sweep_counter: 0,
+            last_arrival: 0,
+        }
+    }
+
     /// Admits the round and returns true if the window is open and no call is waiting. Otherwise the round's call waits
     /// until [`admit_next`](Self::admit_next) returns it.
-    pub(crate) fn try_admit(&mut self, round: RoundId, deadline: Instant, is_active: impl Fn(RoundId) -> bool) -> bool {
+    pub(crate) fn try_admit(
+        &mut self,
+        now: Instant,
+        round: RoundId,
+        deadline: Instant,
+        is_active: impl Fn(RoundId) -> bool,
+    ) -> bool {
+        if now > self.used_at + UNUSED_WINDOW_TIMEOUT {
+            self.window = self.window.min(self.initial_window);
+        }
+
         let is_admitted = self.waiting.is_empty() && self.has_capacity(is_active);
         if is_admitted {
             self.in_flight.push_back(round);
@@ -104,29 +124,31 @@ impl Admission {
         self.in_flight.push_back(round);
     }
 
-    /// Adapts the window to the duration of a round. A round is fast if it took at most half of its `timeout` or, for
-    /// distant nodes, at most twice as long as the fastest round. A round that reached the timeout is never fast.
+    /// Adapts the window to how long a round has queued at the nodes, which is the time by which it was slower than the
+    /// fastest round. That delay is judged against the delay at which it would have reached its `timeout`.
     pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, timeout: Duration) {
-        let duration = now.saturating_duration_since(began);
-        if duration.is_zero() {
-            // No request could be sent, so the round has measured nothing.
-            return;
+        let is_used = 2 * (self.in_flight.len() + self.waiting.len()) >= self.window;
+        if is_used {
+            self.used_at = now;
         }
-        self.min_rtt = self.min_rtt.min(duration);
 
-        let is_fast = duration < timeout && duration <= (timeout / 2).max(self.min_rtt * 2);
-        if is_fast {
+        let duration = now.saturating_duration_since(began);
+        self.min_rtt = self.min_rtt.min(duration);
+        let delay = duration - self.min_rtt;
+        let max_delay = timeout.saturating_sub(self.min_rtt);
+
+        // By the time that a round reports its delay, the window has doubled, and the releases have joined the load. So
+        // it has to stop growing long before the limit.
+        if delay < max_delay / 8 && (is_used || self.window < self.initial_window) {
             self.window = MAX_WINDOW.min(self.window + 1);
-        } else if self.halved_at.is_none_or(|at| began >= at) {
-            self.window = MIN_WINDOW.max(self.window / 2);
+        } else if delay >= max_delay / 2 && self.halved_at.is_none_or(|at| began >= at) {
+            self.window = (self.window / 2).max(self.initial_window.div_ceil(MIN_WINDOW_DIVISOR));
             self.halved_at = Some(now);
         }
     }
 
     /// Forgets finished rounds, and returns whether another round fits into the window.
     fn has_capacity(&mut self, is_active: impl Fn(RoundId) -> bool) -> bool {
-        debug_assert!((MIN_WINDOW..=MAX_WINDOW).contains(&self.window), "the window has left its bounds");
-
         while self.in_flight.front().is_some_and(|round| !is_active(*round)) {
             self.in_flight.pop_front();
         }
@@ -151,6 +173,7 @@ mod tests {
     use super::*;
 
     const NODE_TIMEOUT: Duration = Duration::from_millis(250);
+    const INITIAL_WINDOW: usize = 32;
 
     fn call(slot: usize) -> SlotId {
         SlotId { slot: slot as u32, generation: 0 }
@@ -160,14 +183,36 @@ mod tests {
         Instant::ZERO + Duration::from_millis(ms)
     }
 
+    /// Begins as many of `count` rounds as the window admits, lets them take `duration_ms`, and returns how many they were.
+    fn run_rounds(admission: &mut Admission, began_ms: u64, duration_ms: u64, count: usize) -> usize {
+        let is_admitted = |slot: &usize| admission.try_admit(at(began_ms), (call(*slot), 1), at(0), |_| true);
+        let admitted = (0..count).filter(is_admitted).count();
+
+        for _ in 0..admitted {
+            admission.on_round_finished(at(began_ms + duration_ms), at(began_ms), NODE_TIMEOUT);
+        }
+        while admission.admit_next(|_| false).is_some() {}
+        admission.in_flight.clear();
+        admitted
+    }
+
+    /// Offers more rounds than any window admits, once for each of the durations. Returns how many began each time.
+    fn run_burst<const N: usize>(admission: &mut Admission, start_ms: u64, durations_ms: [u64; N]) -> [usize; N] {
+        let mut now_ms = start_ms;
+        durations_ms.map(|duration_ms| {
+            now_ms += duration_ms;
+            run_rounds(admission, now_ms - duration_ms, duration_ms, 2 * MAX_WINDOW)
+        })
+    }
+
     #[test]
     fn calls_are_admitted_in_the_order_of_their_deadlines() {
-        let mut admission = Admission::default();
-        for slot in 0..MAX_WINDOW + 3 {
-            let is_admitted = admission.try_admit((call(slot), 1), at(5000), |_| true);
-            assert_eq!(is_admitted, slot < MAX_WINDOW);
+        let mut admission = Admission::new(INITIAL_WINDOW);
+        for slot in 0..INITIAL_WINDOW + 3 {
+            let is_admitted = admission.try_admit(at(0), (call(slot), 1), at(5000), |_| true);
+            assert_eq!(is_admitted, slot < INITIAL_WINDOW);
         }
-        admission.try_admit((call(9999), 1), at(1000), |_| true);
+        admission.try_admit(at(0), (call(9999), 1), at(1000), |_| true);
         assert_eq!(admission.admit_next(|_| true), None);
 
         let admitted = (0..3).filter_map(|last_finished| {
@@ -175,40 +220,40 @@ mod tests {
             admission.on_round_begun((next, 1));
             Some(next)
         });
-        assert_eq!(admitted.collect::<Vec<_>>(), [9999, MAX_WINDOW, MAX_WINDOW + 1].map(call));
+        assert_eq!(admitted.collect::<Vec<_>>(), [9999, INITIAL_WINDOW, INITIAL_WINDOW + 1].map(call));
     }
 
     #[test]
     fn finished_rounds_behind_a_slow_round_do_not_fill_the_window() {
-        let mut admission = Admission::default();
-        for slot in 0..10 * MAX_WINDOW {
-            let is_admitted = admission.try_admit((call(slot), 1), at(5000), |(call, _)| call.slot == 0);
+        let mut admission = Admission::new(INITIAL_WINDOW);
+        for slot in 0..10 * INITIAL_WINDOW {
+            let is_admitted = admission.try_admit(at(0), (call(slot), 1), at(5000), |(call, _)| call.slot == 0);
             assert!(is_admitted, "call {slot}");
         }
     }
 
     #[test]
-    fn the_window_shrinks_while_the_nodes_are_slow() {
-        let mut admission = Admission::default();
-        let mut finish_rounds = |began_ms, duration_ms, count| {
-            for _ in 0..count {
-                admission.on_round_finished(at(began_ms + duration_ms), at(began_ms), NODE_TIMEOUT);
-            }
-            admission.window
-        };
-
-        assert_eq!(finish_rounds(0, 10, 1), MAX_WINDOW);
-        assert_eq!(finish_rounds(100, 200, 2), MAX_WINDOW / 2, "both rounds began in the same burst");
-        assert_eq!((0..99).map(|n| finish_rounds(1000 * n + 1000, 200, 1)).last(), Some(MIN_WINDOW));
-        assert_eq!(finish_rounds(200_000, 120, MAX_WINDOW), MAX_WINDOW);
+    fn the_window_doubles_with_each_round_trip_however_distant_the_nodes_are() {
+        for rtt_ms in [1, 200] {
+            let begun = run_burst(&mut Admission::new(INITIAL_WINDOW), 0, [rtt_ms; 7]);
+            assert_eq!(begun, [32, 64, 128, 256, 512, 1024, 1024]);
+        }
     }
 
     #[test]
-    fn distant_nodes_do_not_shrink_the_window() {
-        let mut admission = Admission::default();
-        for n in 0..99 {
-            admission.on_round_finished(at(1000 * n + 150), at(1000 * n), NODE_TIMEOUT);
+    fn the_window_stops_growing_when_rounds_queue_and_is_halved_while_they_are_slow() {
+        let begun = run_burst(&mut Admission::new(INITIAL_WINDOW), 0, [1, 70, 70, 130, 130, 250, 250, 250, 1, 1]);
+        assert_eq!(begun, [32, 64, 64, 64, 32, 16, 8, 4, 4, 8]);
+    }
+
+    #[test]
+    fn each_burst_begins_with_a_small_window() {
+        let mut admission = Admission::new(INITIAL_WINDOW);
+        for ms in 0..500 {
+            run_rounds(&mut admission, ms, 1, 3);
         }
-        assert_eq!(admission.window, MAX_WINDOW);
+        assert_eq!(run_burst(&mut admission, 500, [1; 3]), [32, 64, 128], "after a trickle of calls");
+        assert_eq!(run_burst(&mut admission, 1000, [1]), [256]);
+        assert_eq!(run_burst(&mut admission, 2100, [1]), [32], "after a pause");
     }
 }

@@ -470,7 +470,7 @@ fn one_delegate_waits_in_the_remote_queue_for_all_shared_waiters_of_its_process(
     assert_eq!(processes.acquire_count, 2);
 
     processes.release(writer);
-    let granted: usize = (0..5).map(|_| processes.take_grants().len()).sum();
+    let granted: usize = (0..10).map(|_| processes.take_grants().len()).sum();
     assert_eq!((granted, processes.acquire_count), (SHARED_WAITERS - 1, SHARED_WAITERS + 1));
 }
 

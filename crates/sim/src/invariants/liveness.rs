@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Command, Instant};
+use quorlock_core::key_layout::INTENT_SUFFIX;
+use quorlock_core::{Command, Instant, NodeState, Request, RequestKind};
 
 use crate::clock::{MS, SECOND, Time};
 use crate::simulation::Simulation;
 use crate::world::call::{KEYS, permit_key};
 use crate::world::link::InFlightRequest;
+use crate::world::process::Process;
 
 impl Simulation {
     pub(super) fn check_progress(&mut self) {
@@ -84,6 +86,27 @@ impl Simulation {
             limit += 2 * self.plan.longest_timeout().as_nanos() as Time;
         }
         limit
+    }
+
+    /// Checks `no_lost_rounds` for a request that is about to be sent to a node.
+    pub(crate) fn check_round_can_win(&mut self, process: usize, node: usize, request: &Request) {
+        let is_first_request = request.request_id.kind == RequestKind::Lock { seq: 1 };
+        let is_for_intent_lock = request.keys.iter().any(|key| key.ends_with(INTENT_SUFFIX));
+        if !request.command.is_acquire() || !is_first_request || is_for_intent_lock {
+            return;
+        }
+
+        let Process { engine, clock, config, .. } = &self.processes[process];
+        let state_of = |index| engine.node_state(clock.monotonic(self.now), index).0;
+        let down_count = (0..config.node_count).filter(|index| state_of(*index) == NodeState::Down).count();
+        let is_healthy = self.plan.engine_node_index(process, node).map(state_of) == Some(NodeState::Up);
+
+        if is_healthy && down_count > config.node_count - config.quorum {
+            self.violate(
+                "no_lost_rounds",
+                format!("process {process} begins a round while {down_count} nodes are down"),
+            );
+        }
     }
 
     /// Restarts the measurement of idle time after a late reply, which can make a round fail although the key is free.

@@ -143,6 +143,7 @@ fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: F
         max_hold: if rng.percent(5) { ms(800) } else { ms(600_000) },
         stall_limit: if rng.percent(5) { ms(600) } else { ms(60_000) },
         time_slice: ms(rng.pick(&[1, 50, 5000])),
+        initial_window: rng.pick(&[1, 2, 4, defaults.initial_window]),
         fencing: rng.percent(50),
         max_ttl: ms(max_ttl_ms),
         restart_guard,

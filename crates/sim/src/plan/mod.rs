@@ -292,6 +292,8 @@ pub(crate) enum FaultKind {
     FreezeServer { server: usize, duration: Time },
     /// A server sends each reply `delay` later than usual.
     Lag { server: usize, delay: Time, duration: Time },
+    /// A server needs `service_time` for each request, and handles them one after the other.
+    Throttle { server: usize, service_time: Time, duration: Time },
     /// A server is killed, and starts again after `duration`.
     Restart { server: usize, duration: Time, data_loss: DataLoss },
     /// A connection closes. The requests in flight are either lost, or delivered after an extra `delay`.

@@ -38,6 +38,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.is_scenario = true;
     match choice {
         15..17 if has_rivals && has_guard => restarts::lose_fence_with_skewed_clocks(rng, plan, ops, servers),
+        14 if rng.percent(50) => overload::send_burst(rng, plan, ops),
         17 | 18 => overload::hang_holder(rng, plan, ops),
         19 | 20 => overload::delay_replies(rng, plan, ops, servers),
         21 if has_rivals => fairness::wait_behind_shared_holders(rng, plan, ops),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorlock_core::{Config, LockMode, Overtime, RetryPolicy};
+
 use super::{acquire, allow_long_holds, draw_process};
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Fault, FaultKind, Op, Plan, Trigger};
@@ -34,6 +36,43 @@ pub(super) fn delay_replies(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, s
             Fault::at(start + SECOND, FaultKind::Lag { server, delay: rng.between(410, 900) * MS, duration })
         })
         .collect();
+}
+
+/// Far more calls begin at once than the servers can answer within a round's timeout, perhaps after a trickle of calls or
+/// an earlier burst on fast servers. The calls are shared, so that none waits for another, and all must be served.
+pub(super) fn send_burst(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    plan.config = Config { max_ttl: Duration::from_secs(5), tracks_membership: true, ..Config::new(3) };
+    plan.latency.disable_slow_messages();
+    plan.has_shared_locks = true;
+    plan.failure_violates = Some("burst_is_served");
+
+    // Each lock costs a server two requests. The calls get twice the time that this takes.
+    let start = 4 * SECOND;
+    let service_time = rng.between(MS, 2 * MS);
+    let call_count = rng.between(400, 700);
+    let wait = Duration::from_nanos(4 * call_count * service_time);
+    plan.heal_at = start + wait.as_nanos() as Time + SECOND;
+    plan.faults = (0..3)
+        .map(|server| {
+            let service_time = service_time * rng.between(80, 100) / 100;
+            Fault::at(start, FaultKind::Throttle { server, service_time, duration: plan.heal_at })
+        })
+        .collect();
+
+    let (retry, overtime) = rng.pick(&[
+        (RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_secs(1)), None),
+        (RetryPolicy::NO_WAIT, Some(Overtime { undecided: wait, outage: wait })),
+    ]);
+    let process_count = 1 + rng.index(plan.processes.len().min(2));
+    let earlier_span = rng.pick(&[MS, 2 * SECOND]);
+    let mut call_at = |from, span| {
+        let call = acquire(plan, rng.index(process_count), from + rng.below(span), 0);
+        Op { mode: LockMode::Shared, retry, overtime, ..call }
+    };
+
+    *ops = (0..200).map(|_| call_at(2 * SECOND, earlier_span)).collect();
+    ops.extend((0..call_count).map(|_| call_at(start + MS, MS)));
+    ops.sort_by_key(|op| op.at);
 }
 
 /// A holder works for far longer than `maxHold`, or blocks its event loop for far longer than the stall limit.

@@ -45,6 +45,7 @@ impl Simulation {
             server.clock = clock.clone();
             server.end_all_oom_faults();
             server.lag = 0;
+            server.service_time = 0;
             server.delete_foreign_keys();
         }
 

@@ -76,6 +76,10 @@ impl Simulation {
                 self.servers[server].lag = delay;
                 Some(duration)
             }
+            FaultKind::Throttle { server, service_time, duration } => {
+                self.servers[server].service_time = service_time;
+                Some(duration)
+            }
             FaultKind::Restart { server, duration, data_loss } => {
                 if self.servers[server].is_up {
                     self.kill_server(server, duration, data_loss);
@@ -174,6 +178,7 @@ impl Simulation {
             FaultKind::Crash { process, .. } => self.restart_process(process),
             FaultKind::FreezeServer { server, .. } => self.unfreeze_server(server),
             FaultKind::Lag { server, .. } => self.servers[server].lag = 0,
+            FaultKind::Throttle { server, .. } => self.servers[server].service_time = 0,
             FaultKind::Partition { process, node, blocks_requests, blocks_replies, .. } => {
                 let link = self.link(process, node);
                 link.request_partitions = link.request_partitions.saturating_sub(u32::from(blocks_requests));

@@ -107,6 +107,7 @@ impl Simulation {
         }
 
         self.note_round_rule(process, &request);
+        self.check_round_can_win(process, node, &request);
 
         let latency = self.plan.latency.clone();
         let local_now = self.processes[process].read_clock(now);
@@ -197,7 +198,7 @@ impl Simulation {
 
         let Some(reply) = self.execute(server, run, &request) else { return };
         let latency = self.plan.latency.clone();
-        let replied_at = now + self.servers[server].lag;
+        let replied_at = self.servers[server].schedule_reply(now);
         let arrival = self.link(process, node).draw_reply_arrival(replied_at, &latency);
         let envelope = ReplyEnvelope { request_id: request.request_id, reply };
         self.schedule(arrival, SimEvent::Reply { process, node, epoch, envelope });

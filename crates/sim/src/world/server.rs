@@ -38,6 +38,9 @@ pub(crate) struct SimServer {
     pub(crate) buffered_requests: Vec<SimEvent>,
     /// The extra delay of each reply.
     pub(crate) lag: Time,
+    /// How long each request takes, and when the server will have handled those that it has received.
+    pub(crate) service_time: Time,
+    busy_until: Time,
     /// How many out-of-memory faults are active, since they may overlap.
     oom_fault_count: u32,
 
@@ -68,6 +71,8 @@ impl SimServer {
             is_frozen: false,
             buffered_requests: Vec::new(),
             lag: 0,
+            service_time: 0,
+            busy_until: 0,
             oom_fault_count: 0,
             grant_count: 0,
             release_count: 0,
@@ -105,6 +110,12 @@ impl SimServer {
             snapshots.push((now, self.store.clone()));
         }
         reply
+    }
+
+    /// Returns when the server replies to a request that has just arrived.
+    pub(crate) fn schedule_reply(&mut self, now: Time) -> Time {
+        self.busy_until = self.busy_until.max(now) + self.service_time;
+        self.busy_until + self.lag
     }
 
     /// Removes the keys that have expired.
