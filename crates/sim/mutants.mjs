@@ -538,15 +538,23 @@ export const mutants = {
   ],
   NeverBackfills: [
     'A call that is blocked on one key holds up its other keys for its whole wait.',
-    ['acquire/backfill.rs', 'now >= backfill.starts_at', 'false'],
+    ['acquire/backfill.rs', 'now >= backfill.turn_end', 'false'],
   ],
   BackfillsOnlyLocally: [
     'A call holds up its other keys for its whole wait if the blocking key is held by another process.',
-    ['acquire/backfill.rs', 'self.round.tally().refused_keys()', 'KeyMask::NONE'],
+    ['acquire/backfill.rs', 'awaited - self.queues.left', 'KeyMask::NONE'],
+  ],
+  KeepsKeysAfterTurn: [
+    'A call for several keys keeps those that it has reached on the nodes for its whole wait.',
+    ['acquire/backfill.rs', 'turn_end.is_none()', 'false'],
+  ],
+  KeepsNoKeys: [
+    'A call for several keys keeps its position only in its own process.',
+    ['acquire/backfill.rs', 'turn_end.is_none()', 'true'],
   ],
   BackfillDelayStays: [
     'A call for several keys lets others pass after the same short delay, however many turns it has missed.',
-    ['acquire/backfill.rs', 'backfill.delay * DELAY_GROWTH', 'backfill.delay'],
+    ['acquire/backfill.rs', 'backfill.turn_length *= TURN_GROWTH;', ''],
   ],
   OvertakenWaiterStays: [
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',

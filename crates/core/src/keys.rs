@@ -77,6 +77,13 @@ impl Keys {
         }
     }
 
+    /// The first `count` keys, and the others.
+    pub(crate) fn split_at(&self, count: usize) -> (Self, Self) {
+        let mut first: Vec<Box<str>> = self.iter().map(Box::from).collect();
+        let others = first.split_off(count);
+        (Self::many(first), Self::many(others))
+    }
+
     /// The set of all of these keys.
     pub fn mask(&self) -> KeyMask {
         KeyMask(u64::MAX >> (MAX_KEYS - self.len().clamp(1, MAX_KEYS)))
@@ -102,6 +109,11 @@ impl KeyMask {
     /// The set that contains the key at index `i` if bit `i` is set.
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
+    }
+
+    /// The set of the key at this index alone.
+    pub(crate) const fn only(index: usize) -> Self {
+        Self(1 << index)
     }
 
     pub const fn is_empty(self) -> bool {

@@ -130,6 +130,8 @@ pub(crate) struct Simulation {
     pub(crate) hold_until: BTreeMap<usize, Time>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
+    /// For `no_lost_rounds`: when each round began, by its lock id.
+    pub(crate) round_starts: BTreeMap<[u8; 16], Time>,
     /// For `progress`: since when each key has been free although a call waits for it.
     pub(crate) idle_since: [Option<Time>; KEYS.len()],
     /// For `succession`: since when each set of keys has been free, by key mask. `Time::MAX` while a key is taken.
@@ -185,6 +187,7 @@ impl Simulation {
             violation: None,
             hold_until: BTreeMap::new(),
             tokens: BTreeMap::new(),
+            round_starts: BTreeMap::new(),
             idle_since: [None; _],
             free_since: [0; _],
             unheld_since: Time::MAX,

@@ -1,50 +1,56 @@
-//! Backfilling, which keeps a call that is blocked on one key from holding up its other keys.
+//! Backfilling, which keeps a call for several keys from starving, and from holding up keys that it cannot use yet.
 //!
-//! A call for several keys waits in the local queue of each. If that were all, a cart that waits for a book would stop
-//! the sale of its pen, although nobody holds the pen. But if the cart simply let later calls pass, it could starve,
-//! because the book and the pen might never be free at the same moment. Some idle time is therefore the price of
-//! fairness, and this module limits it. Batch schedulers face the same choice when a large job waits, and call it
+//! A cart for a book and a pen may never find both free at the same moment, so it has to keep one while it waits for the
+//! other. But a cart that waits long for the book must not stop the sale of the pen. Some idle time is therefore the price
+//! of fairness, and this module limits it. Batch schedulers face the same choice when a large job waits, and call it
 //! backfilling if small jobs may use the idle processors meanwhile.
 //!
-//! 1. At first, the call keeps its position for all its keys, so short waits are strictly in order.
-//! 2. After [`FIRST_DELAY`], it stays only in the queues of the keys that block it, in this process or on the nodes. It
-//!    leaves each other queue when it reaches the head, and later calls pass it there.
-//! 3. Once none of the remaining keys blocks it, its turn has come. It returns to its old position in all queues, and
-//!    continues at step 1 with a longer delay.
+//! 1. During its *turn*, the call keeps what it has reached: its position in all local queues and, on the nodes, the keys
+//!    that sort before the one for which it waits. It waits only for a later key than those it keeps, so calls cannot
+//!    deadlock. Its first turn lasts [`FIRST_TURN`].
+//! 2. After its turn, it gives those keys back, and stays only in the queues of the keys that block it. It leaves each
+//!    of these when it reaches the head, and later calls pass it there.
+//! 3. Once none of the remaining keys blocks it, it returns to its old position in all queues, and has a longer turn.
 //!
-//! The delay grows until it outlasts the holders in between, so the call cannot starve.
+//! The turns grow until one outlasts the holders in between, so the call cannot starve. Kept keys only keep rivals out:
+//! the call gets its lock from an ordinary round for all its keys.
 
 use core::time::Duration;
 
 use super::{Acquisition, Phase};
 use crate::api::AcquireParams;
-use crate::context::EngineContext;
+use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::keys::KeyMask;
 use crate::prelude::*;
+use crate::redlock::replication::ReplicatedLock;
 use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
-/// For how long a call holds up all its keys when it begins to wait.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// By this factor the delay grows with each turn. A turn that is missed costs the call another holder's time, so the
-/// delay has to reach that of a slow request within a few turns.
-const DELAY_GROWTH: u32 = 4;
+const FIRST_TURN: Duration = Duration::from_millis(100);
+/// By this factor each turn is longer than the last. A turn that is too short costs the call another holder's time, so
+/// the turns have to reach the time of a slow request soon.
+const TURN_GROWTH: u32 = 4;
 
-/// When later calls may pass a waiter for several keys. Its `QueueHandle` knows which queues it has left.
-#[derive(Clone, Copy, Debug, Hash)]
+/// The state of a waiter for several keys. Its `QueueHandle` knows which queues it has left.
+#[derive(Clone, Debug, Hash)]
 pub(super) struct Backfill {
-    starts_at: Instant,
-    delay: Duration,
+    turn_length: Duration,
+    turn_end: Instant,
+    /// The index of the key for which the call waits on the nodes, if its last round was refused.
+    awaited_key: Option<usize>,
+    /// The part of the last round's lock that has not been released.
+    kept: Option<Box<ReplicatedLock>>,
 }
 
 impl Backfill {
     pub(super) fn new(params: &AcquireParams, now: Instant) -> Option<Self> {
         let waits_for_several_keys = !params.retry.wait.is_zero() && params.keys.single().is_none();
-        waits_for_several_keys.then(|| Self::after(FIRST_DELAY, now))
-    }
-
-    fn after(delay: Duration, now: Instant) -> Self {
-        Self { starts_at: now + delay, delay }
+        waits_for_several_keys.then(|| Self {
+            turn_length: FIRST_TURN,
+            turn_end: now + FIRST_TURN,
+            awaited_key: None,
+            kept: None,
+        })
     }
 }
 
@@ -54,8 +60,53 @@ impl Acquisition {
         self.variations.backfill.is_some() && matches!(self.phase, Phase::QueuedLocally | Phase::Sleeping(_))
     }
 
-    /// Leaves the queues that the call holds up, or returns to them if its turn has come. The waiters that may then be
-    /// eligible are added to `runnable`. Returns when the call is due next, whether for this method or for a tick.
+    /// The keys in whose remote queues the call waits.
+    pub(super) fn awaited_keys(&self) -> KeyMask {
+        let awaited_key = self.variations.backfill.as_ref().and_then(|backfill| backfill.awaited_key);
+        awaited_key.map_or(self.params.keys.mask(), KeyMask::only)
+    }
+
+    /// Chooses the key to wait for after a failed round, and takes the keys before it out of the `lock` that is about to
+    /// be released.
+    pub(super) fn keep_earlier_keys(&mut self, context: &mut CallContext<'_>, lock: &mut ReplicatedLock) {
+        let Some(backfill) = &mut self.variations.backfill else { return };
+
+        // A key whose queue the call has left must not begin a new turn while another key still blocks it.
+        let tally = self.round.tally();
+        let blocking = tally.blocking_keys(context.quorum());
+        let awaited_key = (blocking - self.queues.left).iter().chain(blocking.iter()).next();
+        let previous_key = core::mem::replace(&mut backfill.awaited_key, awaited_key);
+
+        // A key that is kept on a minority would keep no rival out, and only stop its holder from replicating the lock.
+        let is_won = |key: &usize| tally.count_grants(*key) >= context.quorum();
+        let count = (0..awaited_key.unwrap_or(0)).take_while(is_won).count();
+        if count > 0 {
+            backfill.kept = Some(Box::new(lock.split_off_first(&mut context.common.redlock, count)));
+        }
+        // Its entries are ordered by the time that it has waited, so it loses nothing by leaving the queues.
+        if awaited_key != previous_key && (previous_key.is_some() || self.is_queued_remotely()) {
+            self.dequeue_remote(context.common, context.call);
+        }
+    }
+
+    /// Releases the keys that the call has kept, and has the nodes notify their next waiters.
+    pub(crate) fn give_back_keys(&mut self, context: &mut EngineContext) {
+        self.release_kept_keys(context, None);
+    }
+
+    /// Releases the keys that the call has kept without a notification, because its next round takes them again.
+    pub(crate) fn free_keys_for_round(&mut self, context: &mut EngineContext, call: SlotId) {
+        self.release_kept_keys(context, Some((call, self.rounds)));
+    }
+
+    fn release_kept_keys(&mut self, context: &mut EngineContext, origin_round: Option<(SlotId, u32)>) {
+        if let Some(lock) = self.variations.backfill.as_mut().and_then(|backfill| backfill.kept.take()) {
+            context.pending_releases.push(OrphanedLock { lock: *lock, origin_round });
+        }
+    }
+
+    /// Lets others pass if the call's turn is over, or begins its next turn. The waiters that may then be eligible are
+    /// added to `runnable`. Returns when the call is due next, whether for this method or for a tick.
     pub(crate) fn update_backfill(
         &mut self,
         context: &mut EngineContext,
@@ -63,22 +114,26 @@ impl Acquisition {
         runnable: &mut Vec<SlotId>,
     ) -> Option<Instant> {
         let now = context.now();
-        let Some(mut backfill) = self.variations.backfill else { return self.timer() };
+        let is_asleep = self.is_asleep();
+        let Some(backfill) = &mut self.variations.backfill else { return self.timer() };
 
-        if now >= backfill.starts_at {
-            let local_queues = &mut context.local_queues;
-            let refused = if self.is_asleep() { self.round.tally().refused_keys() } else { KeyMask::NONE };
-            let blocking = local_queues.blocking_keys(call, &self.queues) | (refused - self.queues.left);
+        if now >= backfill.turn_end {
+            let awaited = backfill.awaited_key.filter(|_| is_asleep).map_or(KeyMask::NONE, KeyMask::only);
+            let blocking = context.local_queues.blocking_keys(call, &self.queues) | (awaited - self.queues.left);
 
             if !blocking.is_empty() {
-                local_queues.leave(call, &mut self.queues, self.params.keys.mask() - blocking, runnable);
+                context.local_queues.leave(call, &mut self.queues, self.params.keys.mask() - blocking, runnable);
             } else if !self.queues.left.is_empty() {
-                local_queues.rejoin(call, &mut self.queues);
-                backfill = Backfill::after(backfill.delay * DELAY_GROWTH, now);
-                self.variations.backfill = Some(backfill);
+                context.local_queues.rejoin(call, &mut self.queues);
+                backfill.turn_length *= TURN_GROWTH;
+                backfill.turn_end = now + backfill.turn_length;
             }
         }
 
-        earliest([self.timer(), Some(backfill.starts_at).filter(|at| now < *at)])
+        let turn_end = Some(backfill.turn_end).filter(|at| now < *at);
+        if turn_end.is_none() {
+            self.give_back_keys(context);
+        }
+        earliest([self.timer(), turn_end])
     }
 }

@@ -39,6 +39,7 @@ impl Acquisition {
         self.phase = Phase::Granted { lock };
         self.queues.left = KeyMask::NONE;
         self.release_intent(context);
+        self.give_back_keys(context);
         self.dequeue_remote(context, call);
     }
 

@@ -36,7 +36,7 @@
 //! - A *non-blocking* call (`wait: 0`) uses neither queue, and fails if another holder has the key. It still waits for
 //!   connections, as [`deadlines`] explains.
 //! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round. While
-//!   one key blocks it, [`backfill`] lets later calls have the others.
+//!   one key blocks it, [`backfill`] decides whether it keeps the others or lets later calls have them.
 //! - *Shared* calls at the head of a local queue all run their rounds at once. When one of them is refused, it becomes
 //!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
 //!   keeps shared holders from starving an exclusive waiter.
@@ -608,13 +608,15 @@ impl Acquisition {
         let votes = || failure::report_votes(self.round.tally(), context.now());
         log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
-        self.abort_round(context.common, call);
+        if let Some(mut lock) = self.round.abort() {
+            self.keep_earlier_keys(context, &mut lock);
+            context.common.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
+        }
         let was_refused = self.round.tally().has_refusal();
         self.contended |= was_refused;
         if was_refused {
             self.remote.on_round_refused(context, &self.params, &self.queues);
         }
-        self.remote.yield_unused_keys(context, &self.keys, &self.round);
         if self.params.mode.is_semaphore() {
             context.common.local_queues.unreserve_permit(call, &self.queues);
         }
@@ -626,6 +628,7 @@ impl Acquisition {
             && !is_due(self.deadlines.overall(), context.now())
         {
             log_call!(call, &self.params.keys, AwaitsNodes);
+            self.give_back_keys(context.common);
             return self.await_reconnect(deadline);
         }
 

@@ -24,9 +24,6 @@ use crate::time::Instant;
 pub(super) const HEAD_CHECK_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
 /// After a split vote, the head of the queue retries with a backoff that doubles at most this many times.
 const MAX_SPLIT_VOTE_BACKOFF_EXP: u32 = 5;
-/// A call for several keys backs off when it is notified of a free key while another is taken. The backoff doubles at
-/// most this many times.
-const MAX_MULTI_KEY_BACKOFF_EXP: u32 = 8;
 /// Waiters stagger their polls by their position in the queue, up to this position.
 const MAX_STAGGER_STEPS: u32 = 50;
 
@@ -67,8 +64,8 @@ pub(super) struct RemoteWait {
     notified_by: Vec<NodeMask>,
     /// The call had been notified when its last round began.
     had_turn: bool,
-    /// How many times in a row the call was next but failed, because votes were split or another of its keys was taken.
-    backoff_exponent: u32,
+    /// How many times in a row the call was next but failed, because votes were split.
+    split_votes: u32,
 }
 
 impl RemoteWait {
@@ -86,7 +83,7 @@ impl RemoteWait {
             was_notified: false,
             notified_by: Vec::new(),
             had_turn: false,
-            backoff_exponent: 0,
+            split_votes: 0,
         }
     }
 
@@ -171,20 +168,19 @@ impl RemoteWait {
         self.marks = marks;
     }
 
-    /// Enqueues the call for each key that was refused in `round`, which is its `round_number`th, or for all keys if
-    /// none was. Returns false if the call cannot be notified, and so has to poll.
+    /// Enqueues the call for the `awaited_keys` after its `round_number`th round. Returns false if the call cannot be
+    /// notified, and so has to poll.
     pub(super) fn enqueue(
         &mut self,
         context: &mut CallContext<'_>,
         params: &AcquireParams,
         handle: &QueueHandle,
-        round: &Round,
+        awaited_keys: KeyMask,
         round_number: u32,
     ) -> bool {
         debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
 
-        let refused = round.tally().refused_keys();
-        self.awaited_keys = if refused.is_empty() { params.keys.mask() } else { refused };
+        self.awaited_keys = awaited_keys;
 
         let mut queues: Vec<_> = self.list_queues(context.common, params, handle).into_iter().enumerate().collect();
         queues.retain(|(key_index, _)| self.awaited_keys.contains(*key_index));
@@ -273,28 +269,6 @@ impl RemoteWait {
         Some((node, self.waiter_id(context, node, call)))
     }
 
-    /// Passes on each of the `keys` that `round` got but had to give back, because another key of the call was taken.
-    /// The call may be at the head of that key's queue, and nobody else would notify the waiters behind it. It keeps
-    /// its position for as long as a notified waiter does, because it would starve if it could never wait for both keys
-    /// at once.
-    pub(super) fn yield_unused_keys(&self, context: &mut CallContext<'_>, keys: &Keys, round: &Round) {
-        let votes = round.tally().votes();
-        let granted = votes.iter().fold(KeyMask::NONE, |granted, vote| granted | vote.granted);
-        let refused = round.tally().refused_keys();
-        if !self.is_queued || refused.is_empty() {
-            return;
-        }
-
-        let unused = granted - refused;
-        for (_, key) in keys.iter_arcs().enumerate().filter(|(index, _)| unused.contains(*index)) {
-            let queue_node = context.common.subscribed_queue_node(self.client, &key);
-            for node in self.nodes_to_use(context.common, queue_node).iter() {
-                let waiter = self.waiter_id(context.common, node, context.call);
-                context.common.watch_notified_waiter(node, key.clone(), waiter, round.sent_at());
-            }
-        }
-    }
-
     /// Has the nodes notify the head of each queue whose key is free, after they have dequeued the `leaving` call.
     pub(super) fn notify_heads(
         &self,
@@ -361,24 +335,16 @@ impl RemoteWait {
         key_index: usize,
         had_granted: bool,
     ) -> Duration {
-        let backoff = if had_granted { self.back_off(MAX_SPLIT_VOTE_BACKOFF_EXP) } else { self.reset_backoff() };
+        self.split_votes = if had_granted { self.split_votes + 1 } else { 0 };
+        let factor = if had_granted { 2u32.pow(self.split_votes.min(MAX_SPLIT_VOTE_BACKOFF_EXP)) } else { 0 };
+        let backoff = MIN_RETRY_DELAY * factor;
         backoff.max(self.record_turn(context, node, key_index))
     }
 
     /// A node has notified the call. Returns the delay before the next round.
-    ///
-    /// If the call `is_blocked_by_other_key`, each of its rounds gives the notified key back, which causes the next
-    /// notification. The backoff slows that loop down.
-    pub(super) fn on_notified(
-        &mut self,
-        context: &EngineContext,
-        node: usize,
-        key_index: usize,
-        is_blocked_by_other_key: bool,
-    ) -> Duration {
-        let backoff =
-            if is_blocked_by_other_key { self.back_off(MAX_MULTI_KEY_BACKOFF_EXP) } else { self.reset_backoff() };
-        backoff.max(self.record_turn(context, node, key_index))
+    pub(super) fn on_notified(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
+        self.split_votes = 0;
+        self.record_turn(context, node, key_index)
     }
 
     /// Records that it is the call's turn for a key on `node`, and returns how long the call should leave its keys to
@@ -423,16 +389,6 @@ impl RemoteWait {
             Some(1) => Some(now + longest),
             _ => None,
         }
-    }
-
-    fn back_off(&mut self, max_exponent: u32) -> Duration {
-        self.backoff_exponent += 1;
-        MIN_RETRY_DELAY * 2u32.pow(self.backoff_exponent.min(max_exponent))
-    }
-
-    fn reset_backoff(&mut self) -> Duration {
-        self.backoff_exponent = 0;
-        Duration::ZERO
     }
 
     /// The nodes on which the call waits for a key that has its queue on `queue_node`.

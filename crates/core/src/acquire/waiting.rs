@@ -313,7 +313,7 @@ impl Acquisition {
 impl Acquisition {
     /// Enqueues the call in its remote queues, or refreshes its entries. Returns false if the call cannot be notified.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        self.remote.enqueue(context, &self.params, &self.queues, &self.round, self.rounds)
+        self.remote.enqueue(context, &self.params, &self.queues, self.awaited_keys(), self.rounds)
     }
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
@@ -364,7 +364,7 @@ impl Acquisition {
         };
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
-        let had_granted = self.round.tally().votes().get(node).is_some_and(|vote| !vote.granted.is_empty());
+        let had_granted = self.round.tally().votes().get(node).is_some_and(|vote| vote.granted.contains(key_index));
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
         log_call!(context.call, &self.params.keys, WokenByFreeKey);
@@ -430,16 +430,9 @@ impl Acquisition {
 
         log_call!(context.call, &self.params.keys, WokenByNotification);
         self.variations.permits.set_hint(permit);
-        let is_blocked_by_other_key = self.params.keys.single().is_none() && !self.was_refused(key);
         let key_index = self.params.keys.iter().position(|wanted| wanted == base).unwrap_or(0);
-        let delay = self.remote.on_notified(context.common, node, key_index, is_blocked_by_other_key);
+        let delay = self.remote.on_notified(context.common, node, key_index);
         Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
-    }
-
-    /// Whether a node refused this key in the last round.
-    fn was_refused(&self, key: &str) -> bool {
-        let index = self.keys.iter().position(|requested| requested == key);
-        index.is_some_and(|index| self.round.tally().votes().iter().any(|vote| vote.refused.contains(index)))
     }
 
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.

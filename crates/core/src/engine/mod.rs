@@ -561,7 +561,7 @@ impl Engine {
                 self.timers.set(call.slot, acquisition.timer());
 
                 if self.try_admit(call, round, deadline) {
-                    self.step_acquisition(platform, call, Acquisition::begin_round);
+                    self.begin_round(platform, call);
                 } else if let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) {
                     log_call!(call, &acquisition.params.keys, AwaitsAdmission);
                 }
@@ -664,13 +664,14 @@ impl Engine {
         self.context.emit(call, ClientEventKind::Cancelled);
     }
 
-    /// Replaces the acquisition in this slot with `final_state`, releases its intent lock, and removes it from the
+    /// Replaces the acquisition in this slot with `final_state`, releases what it has on the nodes, and removes it from the
     /// remote queues. The local queues are left to the caller. Returns `None` if the slot holds no acquisition.
     fn end_acquisition(&mut self, call: SlotId, final_state: SlotState) -> Option<Box<Acquisition>> {
         let state = self.slots.get_mut(call).filter(|state| matches!(state, SlotState::Acquiring(_)))?;
         let SlotState::Acquiring(mut acquisition) = core::mem::replace(state, final_state) else { return None };
 
         acquisition.release_intent(&mut self.context);
+        acquisition.give_back_keys(&mut self.context);
         acquisition.dequeue_remote(&mut self.context, call);
 
         // A call stops counting as waiting when it gets its grant.

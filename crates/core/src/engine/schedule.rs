@@ -119,8 +119,17 @@ impl Engine {
 
         if acquisition.is_awaiting_admission() {
             self.context.admission.on_round_begun((call, acquisition.rounds + 1));
-            self.step_acquisition(platform, call, Acquisition::begin_round);
+            self.begin_round(platform, call);
         }
+    }
+
+    /// Begins an admitted round. Its requests directly follow the release of the keys that the call has kept.
+    pub(super) fn begin_round(&mut self, platform: &mut dyn Platform, call: SlotId) {
+        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
+            acquisition.free_keys_for_round(&mut self.context, call);
+        }
+        self.start_pending_releases();
+        self.step_acquisition(platform, call, Acquisition::begin_round);
     }
 
     /// Resumes a client's suspended calls after a heartbeat. They keep their order, and go ahead of all other local

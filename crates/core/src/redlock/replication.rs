@@ -768,6 +768,16 @@ impl ReplicatedLock {
 // Releasing.
 
 impl ReplicatedLock {
+    /// Moves the first `count` keys of a failed round's lock to another with the same id, which can be released later.
+    pub(crate) fn split_off_first(&mut self, context: &mut RedlockContext, count: usize) -> Self {
+        debug_assert!(self.progress.is_empty(), "only a lock that was never granted can be split");
+
+        let (first, others) = self.keys.split_at(count);
+        self.keys = others;
+        let lock = Self::with_id(context, self.id, first, self.mark_key.clone(), self.meta, self.ttl);
+        Self { maybe_held_on: self.maybe_held_on, ..lock }
+    }
+
     /// Sends a release to each node that may have the keys.
     ///
     /// The release does not wait for a request in flight. Requests to one node stay in order, so it follows the

@@ -111,7 +111,7 @@ impl Tally {
         let mut is_granted = true;
 
         for key in self.all_keys.iter() {
-            let votes_for = self.count_votes(|vote| vote.granted.contains(key));
+            let votes_for = self.count_grants(key);
             let votes_against = self.count_votes(|vote| vote.replied && !vote.granted.contains(key));
             if votes_against > spare_nodes {
                 return VoteResult::Rejected;
@@ -176,6 +176,19 @@ impl Tally {
         self.votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused)
     }
 
+    /// The refused keys that can no longer reach a quorum. If there are none, the round needed more than a quorum, and
+    /// any refusal may have defeated it.
+    pub(crate) fn blocking_keys(&self, quorum: usize) -> KeyMask {
+        let refused = self.refused_keys();
+        let mut lost = KeyMask::NONE;
+        for key in refused.iter() {
+            if self.count_votes(|vote| !vote.replied || vote.granted.contains(key)) < quorum {
+                lost.insert(key);
+            }
+        }
+        if lost.is_empty() { refused } else { lost }
+    }
+
     /// Whether at least `quorum` nodes have recorded the tokens of each key.
     pub(crate) fn has_recorded_tokens(&self, quorum: usize) -> bool {
         self.min_count_per_key(|vote| vote.tokens_recorded) >= quorum
@@ -193,6 +206,10 @@ impl Tally {
             min_count = min_count.min(self.count_votes(|vote| select_keys(vote).contains(key)));
         }
         min_count
+    }
+
+    pub(crate) fn count_grants(&self, key: usize) -> usize {
+        self.count_votes(|vote| vote.granted.contains(key))
     }
 
     fn count_votes(&self, predicate: impl Fn(&TallyEntry) -> bool) -> usize {

@@ -90,3 +90,39 @@ fn calls_for_the_same_keys_keep_their_order_and_their_handovers_after_they_have_
         assert!(fixture.drain_events().contains(&(pair[1], ClientEventKind::Granted)), "no request is needed");
     }
 }
+
+#[test]
+fn during_its_turn_a_call_keeps_the_keys_before_the_one_that_another_process_holds() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes.iter_mut().for_each(|node| node.set_forever("ink", OTHER_LOCK));
+    fixture.acquire(multi_key(&["pen", "ink", "book"]));
+    let count_copies = |fixture: &Fixture| ["book", "pen"].map(|key| fixture.count_nodes_with(key));
+
+    fixture.run_for(ms(99));
+    assert_eq!(count_copies(&fixture), [3, 0], "a later key would allow a deadlock");
+    fixture.run_for(ms(2));
+    assert_eq!(count_copies(&fixture), [0, 0]);
+}
+
+#[test]
+fn a_call_keeps_no_key_that_only_a_minority_has_granted() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes[0].set_forever("book", OTHER_LOCK);
+    fixture.nodes.iter_mut().for_each(|node| node.set_forever("pen", OTHER_LOCK));
+    fixture.acquire(multi_key(&["book", "pen"]));
+
+    fixture.run_for(ms(10));
+    assert_eq!(fixture.count_nodes_with("book"), 1);
+}
+
+#[test]
+fn a_call_that_is_cancelled_gives_its_keys_back() {
+    let mut fixture = Fixture::new(3);
+    fixture.nodes.iter_mut().for_each(|node| node.set_forever("pen", OTHER_LOCK));
+    let slot = fixture.acquire(multi_key(&["book", "pen"]));
+    fixture.run_for(ms(10));
+
+    fixture.step(EngineInput::Cancel { slot });
+    fixture.settle();
+    assert_eq!(fixture.count_nodes_with("book"), 0);
+}

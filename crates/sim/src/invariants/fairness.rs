@@ -53,9 +53,10 @@ impl Simulation {
         let is_excused = self.is_overtaking_excused();
         for rival in (0..self.processes.len()).filter(|rival| *rival != process) {
             for mask in self.calls.key_masks.clone().into_iter().filter(|mask| mask & key_mask != 0) {
-                // The final probes wait behind the calls of their own process, so other processes do not overtake them.
+                // Later calls, such as the final probes, may be waiting for their own process and not for the others.
+                let first_waiter = self.waiters().find(|call| call.op.process == rival);
                 let is_overtaken =
-                    !is_excused && self.waiters_for(mask).any(|call| call.op.process == rival && !call.is_probe);
+                    !is_excused && first_waiter.is_some_and(|call| call.op.keys == mask && !call.is_probe);
 
                 let counter = &mut self.processes[rival].overtake_counts[usize::from(mask)];
                 *counter = if is_overtaken { *counter + 1 } else { 0 };
@@ -95,7 +96,8 @@ impl Simulation {
             let Some(permit_count) = self.waiters_for(mask).map(|call| call.op.mode.permit_count()).min() else {
                 continue;
             };
-            if key_indices(mask).any(|key| self.is_in_use(key, permit_count)) {
+            let is_in_use = key_indices(mask).any(|key| self.is_in_use(key, permit_count));
+            if is_in_use || self.waiters_for(mask).all(|call| self.is_behind_call_for_other_keys(call)) {
                 self.free_since[usize::from(mask)] = Time::MAX;
                 continue;
             }
@@ -159,10 +161,18 @@ impl Simulation {
             0
         };
 
-        // A waiter for several keys keeps its turn for the free ones for one timeout, in case the others follow.
+        // A waiter for several keys may be notified first, and then find another of its keys taken.
         let reserved_time = if self.has_overlapping_keys() { eviction_timeout } else { 0 };
 
         eviction_timeout * round_count * (1 + unresponsive_count) + reserved_time + recovery_time
+    }
+
+    /// Whether an earlier call of the same process waits for one of this call's keys and for another. It may have its
+    /// turn, whose length the scenarios with several keys check.
+    fn is_behind_call_for_other_keys(&self, call: &Call) -> bool {
+        let mut earlier =
+            self.waiters().filter(|other| other.op.process == call.op.process && other.order < call.order);
+        earlier.any(|other| other.op.keys & call.op.keys != 0 && other.op.keys & !call.op.keys != 0)
     }
 
     fn has_overlapping_keys(&self) -> bool {

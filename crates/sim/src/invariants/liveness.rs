@@ -96,6 +96,11 @@ impl Simulation {
             return;
         }
 
+        // A round with a ticket may ask a node again, when others have gone down since it began.
+        if *self.round_starts.entry(*request.id.as_bytes()).or_insert(self.now) < self.now {
+            return;
+        }
+
         let Process { engine, clock, config, .. } = &self.processes[process];
         let state_of = |index| engine.node_state(clock.monotonic(self.now), index).0;
         let down_count = (0..config.node_count).filter(|index| state_of(*index) == NodeState::Down).count();

@@ -70,8 +70,9 @@ pub(super) fn contend_in_remote_queue(rng: &mut Rng, plan: &mut Plan, ops: &mut 
 
 /// In half of the plans, makes the calls use overlapping sets of keys, a semaphore, or shared locks.
 fn vary_keys_or_modes(rng: &mut Rng, plan: &mut Plan, ops: &mut [Op]) {
-    match rng.below(6) {
+    match rng.below(8) {
         0 => ops.iter_mut().for_each(|op| op.keys = [0b01, 0b10, 0b11][op.process % 3]),
+        3 => ops.iter_mut().for_each(|op| op.keys = rng.between(0b001, 0b111) as u8),
         1 => {
             plan.has_semaphores = true;
             plan.config.fencing = false;

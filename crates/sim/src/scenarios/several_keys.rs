@@ -6,56 +6,69 @@ use std::time::Duration;
 
 use quorlock_core::RetryPolicy;
 
-use super::{acquire, allow_long_holds, synchronize_clocks};
+use super::{acquire, allow_long_holds, draw_process, synchronize_clocks};
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Op, Plan};
 use crate::rng::Rng;
+use crate::world::call::KEYS;
 
-const BOOK: u8 = 0b001;
-const PEN: u8 = 0b010;
-const INK: u8 = 0b100;
-
-/// The book is held for long, by the process with the carts or by another. Carts for the book and the pen keep
-/// arriving, and so do calls that need only the pen, the ink or both. Those must not wait for the book.
+/// One of three keys, the book, is held for long. Carts for the book and the pen keep arriving in any process, and so do
+/// calls that need only the pen, the ink or both. Those must not wait for the book.
 pub(super) fn block_one_key(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let start = prepare(rng, plan, "free_keys_stay_usable");
+    let mut keys = [0b001, 0b010, 0b100];
+    rng.shuffle(&mut keys);
+    let [book, pen, ink] = keys;
+
     let long_hold = 6 * SECOND;
-    *ops = vec![Op { keys: BOOK, renew: true, ..acquire(plan, rng.index(2), start, long_hold) }];
+    *ops = vec![Op { keys: book, renew: true, ..acquire(plan, draw_process(rng, plan), start, long_hold) }];
 
     let interval = (100 + 10 * plan.latency.round_trip_ms()) * MS;
     for nth in 0..(long_hold - 3 * SECOND) / interval {
-        let call = acquire(plan, 0, start + SECOND + nth * interval + rng.below(interval), rng.below(20 * MS));
-        let keys = rng.pick(&[BOOK | PEN, PEN, INK, PEN | INK]);
-        let wait = if keys & BOOK == 0 { SECOND } else { 30 * SECOND };
+        let at = start + SECOND + nth * interval + rng.below(interval);
+        let call = acquire(plan, draw_rival(rng, plan), at, rng.below(20 * MS));
+        let keys = rng.pick(&[book | pen, pen, ink, pen | ink]);
+        let wait = if keys & book == 0 { 2 * SECOND } else { 30 * SECOND };
         ops.push(Op { keys, retry: wait_for(wait), ..call });
     }
 
     plan.heal_at = start + long_hold + 5 * SECOND;
 }
 
-/// The book and the pen each have a queue of calls that outlasts the wait of a cart for both. Their holders take turns
-/// at different moments, so the two keys are never free together unless the cart makes one of them wait.
+/// Each of two to five keys has a queue of calls that outlasts the wait of a cart for all of them. Their holders take
+/// turns at different moments, so the keys are never free together unless the cart makes some of them wait. A second cart
+/// may want some of the same keys.
 pub(super) fn keep_single_keys_busy(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let start = prepare(rng, plan, "several_keys_get_turn");
-    let hold_for = rng.between(50, 1200) * MS + 4 * plan.latency.round_trip_ms() * MS;
-    let call_count = 20;
+    let key_count = rng.between(2, KEYS.len() as u64);
+    let hold_for = rng.between(100, 1200) * MS + 4 * plan.latency.round_trip_ms() * MS;
+    let call_count = 40;
 
-    // Calls that poll have no order, so only a process with notifications competes with another.
-    let book_process = if plan.can_notify { rng.index(2) } else { 0 };
     ops.clear();
-    for (keys, process, first_at) in [(BOOK, book_process, start), (PEN, 0, start + hold_for / 2)] {
+    for key in 0..key_count {
+        let buyers = [draw_rival(rng, plan), draw_rival(rng, plan)];
+        let first_at = start + hold_for * key / key_count;
         for nth in 0..call_count {
             // Each call but the first arrives while the one before it holds the key.
             let at = first_at + (nth * hold_for).saturating_sub(hold_for * 3 / 4);
-            ops.push(Op { keys, renew: true, ..acquire(plan, process, at, hold_for) });
+            let call = acquire(plan, buyers[nth as usize % 2], at, hold_for);
+            ops.push(Op { keys: 1 << key, renew: true, ..call });
         }
     }
 
-    let cart = acquire(plan, 0, start + hold_for + rng.below(hold_for), MS);
-    ops.push(Op { keys: BOOK | PEN, retry: wait_for(10 * hold_for), ..cart });
+    let all_keys = (1 << key_count) - 1;
+    for keys in [all_keys, rng.between(1, all_keys)].into_iter().take(rng.between(1, 2) as usize) {
+        let cart = acquire(plan, draw_rival(rng, plan), start + hold_for + rng.below(hold_for), MS);
+        ops.push(Op { keys: keys as u8, retry: wait_for(20 * hold_for), ..cart });
+    }
 
     ops.sort_by_key(|op| op.at);
     plan.heal_at = start + 2 * call_count * hold_for + 5 * SECOND;
+}
+
+/// Calls that poll have no order, so only processes with notifications compete with each other.
+fn draw_rival(rng: &mut Rng, plan: &Plan) -> usize {
+    if plan.can_notify { draw_process(rng, plan) } else { 0 }
 }
 
 /// Removes all disturbances, makes a failed call a violation of `invariant`, and returns when the calls begin.
