@@ -79,15 +79,15 @@ const LEFTOVER_KEYS_SCRIPT = `
   local left = {}
   for _, key in ipairs(redis.call('KEYS', ARGV[1])) do
     local is_record = string.find(key, ':quorlock:token$') or string.find(key, ':quorlock:nodes$') or string.find(key, ':quorlock:queue$')
-      or string.find(key, ':quorlock:granting$')
+      or string.find(key, ':quorlock:granting$') or string.find(key, ':quorlock:ticket$')
     if not is_record or redis.call('PTTL', key) < 0 then left[#left + 1] = key end
   end
   return left
 `
 
 /**
- * Lists the server's keys that match `pattern`. Fences, queues, grant markers and the membership are meant to outlive a
- * lock, so they are ignored as long as they have a TTL.
+ * Lists the server's keys that match `pattern`. Fences, queues, grant markers, the expiry of tickets and the membership
+ * are meant to outlive a lock, so they are ignored as long as they have a TTL.
  */
 const getLeftoverKeys = (server, pattern = '*') => server.command('EVAL', LEFTOVER_KEYS_SCRIPT, 0, pattern)
 

@@ -709,12 +709,12 @@ export const mutants = {
       'self.tally.votes.len() - redemption.missing_on.len() <= quorum',
     ],
   ],
-  TicketPutBackWithLockTtl: [
-    'A failed round puts the ticket back with the ttl of its own lock.',
+  TicketLifeBeginsAgain: [
+    'A failed round puts the ticket back with its whole ttl.',
     [
       'redlock/replication.rs',
-      'self.swap_for_ticket(context, node, kind, ticket)',
-      'self.swap_for_ticket(context, node, kind, Ticket { ttl: self.ttl, ..ticket })',
+      'Command::ReturnTicket { from: self.id }',
+      'Command::Swap { from: self.id, ttl_ms: context.config.server_ttl_ms(ticket.ttl) }',
     ],
   ],
   ReceiverStopsAtRefusal: [
@@ -732,7 +732,7 @@ export const mutantTests = {
   OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',
   ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
   StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',
-  TicketPutBackWithLockTtl: 'a_receiver_that_times_out_or_is_cancelled',
+  TicketLifeBeginsAgain: 'a_ticket_expires_on_time_however_often',
   TicketPutWhereMissing: 'in_a_wide_round_a_ticket_needs_a_quorum',
   WideRoundLeavesNoMark: 'a_young_server_gets_the_grant_mark',
   YoungVoterNotAwaited: 'young_servers_do_not_outvote',

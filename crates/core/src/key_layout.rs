@@ -13,6 +13,8 @@ pub const INTENT_SUFFIX: &str = ":quorlock:intent";
 pub const QUEUE_SUFFIX: &str = ":quorlock:queue";
 /// The fence, above which the next fencing token must be.
 pub const FENCE_SUFFIX: &str = ":quorlock:token";
+/// Expires together with the ticket, and outlasts its redemption.
+pub const TICKET_SUFFIX: &str = ":quorlock:ticket";
 
 // These follow the key prefix.
 

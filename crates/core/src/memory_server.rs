@@ -51,6 +51,7 @@ enum KeyKind {
     Lock,
     Fence,
     Queue,
+    Ticket,
 }
 
 /// A remote queue expires this long after the last enqueue.
@@ -112,12 +113,14 @@ pub struct MemoryServer {
     /// The holders of each key that is held in shared mode. They only count while the key itself exists.
     shared_holders: BTreeMap<Arc<str>, SharedHolders>,
     queues: BTreeMap<Arc<str>, RemoteQueue>,
-    /// An index of the locks, fences and queues by their expiry. Records and marks are checked when they are read.
+    /// An index of the locks, fences, queues and tickets by their expiry. Records and marks are checked when they are read.
     expiries: BTreeSet<(u64, KeyKind, Arc<str>)>,
     /// The expiry of each membership key, and its records.
     records: BTreeMap<Arc<str>, (u64, Vec<MembershipRecord>)>,
     /// The value of each [`GrantMark`](crate::GrantMark), and its expiry.
     marks: BTreeMap<Arc<str>, (Arc<str>, u64)>,
+    /// The last ticket that a transfer has stored under each key, and its expiry.
+    tickets: BTreeMap<Arc<str>, (LockId, u64)>,
     /// The end of the version barrier, by the server's clock.
     pub version_barrier_until_us: u64,
     fence_ttl_ms: u64,
@@ -146,6 +149,7 @@ impl MemoryServer {
             expiries: BTreeSet::new(),
             records: BTreeMap::new(),
             marks: BTreeMap::new(),
+            tickets: BTreeMap::new(),
             version_barrier_until_us: 0,
             fence_ttl_ms,
             subscribers: BTreeSet::new(),
@@ -199,7 +203,11 @@ impl MemoryServer {
                 KeyReply::Granted
             }
             Command::Acquire { ttl_ms } => self.acquire(now_us, key, id, ttl_ms, request.tokens),
-            Command::Swap { from, .. } if !self.is_owner(key, from) => KeyReply::Refused,
+            Command::Swap { from, .. } | Command::ReturnTicket { from } if !self.is_owner(key, from) => {
+                KeyReply::Refused
+            }
+            Command::Swap { ttl_ms, .. } if id.is_ticket() => self.store_ticket(now_us, key, id, ttl_ms),
+            Command::ReturnTicket { .. } => self.return_ticket(now_us, key, id),
             Command::Swap { ttl_ms, .. } => self.swap(now_us, key, id, ttl_ms, request.tokens),
             Command::Extend { ttl_ms } => {
                 if is_owner {
@@ -271,6 +279,30 @@ impl MemoryServer {
     /// after which Redis lets it write more even if memory is full.
     fn swap(&mut self, now_us: u64, key: &Arc<str>, id: LockId, ttl_ms: u64, tokens: Option<TokenRange>) -> KeyReply {
         if self.is_oom && tokens.is_none() { out_of_memory() } else { self.grant(now_us, key, id, ttl_ms, tokens) }
+    }
+
+    /// Mirrors `store_ticket.lua` for a transfer.
+    pub(crate) fn store_ticket(&mut self, now_us: u64, key: &Arc<str>, ticket: LockId, ttl_ms: u64) -> KeyReply {
+        if self.is_oom {
+            return out_of_memory();
+        }
+        let expiry = now_us / 1000 + ttl_ms;
+        if let Some((_, old_expiry)) = self.tickets.insert(key.clone(), (ticket, expiry)) {
+            self.expiries.remove(&(old_expiry, KeyKind::Ticket, key.clone()));
+        }
+        self.expiries.insert((expiry, KeyKind::Ticket, key.clone()));
+        self.set(key, StoredValue::Id(ticket), Some(expiry));
+        KeyReply::Granted
+    }
+
+    /// Mirrors `store_ticket.lua` for a ticket that is put back.
+    fn return_ticket(&mut self, now_us: u64, key: &Arc<str>, ticket: LockId) -> KeyReply {
+        match self.tickets.get(key).filter(|(stored, expiry)| *stored == ticket && *expiry > now_us / 1000) {
+            Some(_) if self.is_oom => return out_of_memory(),
+            Some(&(_, expiry)) => self.set(key, StoredValue::Id(ticket), Some(expiry)),
+            None => self.delete(key),
+        }
+        KeyReply::Granted
     }
 
     /// Sets the key, and records the tokens if they are acceptable.
@@ -628,6 +660,9 @@ impl MemoryServer {
                 Some((_, KeyKind::Queue, key)) => {
                     self.queues.remove(&key);
                 }
+                Some((_, KeyKind::Ticket, key)) => {
+                    self.tickets.remove(&key);
+                }
                 None => {}
             }
         }
@@ -672,6 +707,7 @@ impl MemoryServer {
         self.fences.clear();
         self.records.clear();
         self.marks.clear();
+        self.tickets.clear();
         self.expiries.clear();
     }
 

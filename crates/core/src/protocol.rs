@@ -81,6 +81,9 @@ pub enum Command {
     /// Like [`Self::Acquire`] for one key, which must be owned by `from` instead of being free. Either `from` or the
     /// request's own id is that of a [`Ticket`](crate::Ticket).
     Swap { from: LockId, ttl_ms: u64 },
+    /// Undoes the [`Self::Swap`] of a ticket for the lock `from`. The ticket, which is the request's id, gets its
+    /// original expiry again. If that has passed, the key is deleted.
+    ReturnTicket { from: LockId },
     /// Extends each owned key, and records the request's tokens for it. Follows an acquire whose tokens were rejected.
     RecordTokens { ttl_ms: u64 },
     /// Raises the remaining time of each owned key to this ttl. Never lowers it.
@@ -154,9 +157,15 @@ pub struct GrantMark {
 }
 
 impl Command {
-    /// Whether the command acquires a new lock, in either mode, or stores a new ticket.
+    /// Whether the command acquires a new lock, in either mode, or stores a ticket.
     pub fn is_acquire(&self) -> bool {
-        matches!(self, Self::Acquire { .. } | Self::Swap { .. } | Self::Shared(SharedCommand::Acquire { .. }))
+        matches!(
+            self,
+            Self::Acquire { .. }
+                | Self::Swap { .. }
+                | Self::ReturnTicket { .. }
+                | Self::Shared(SharedCommand::Acquire { .. })
+        )
     }
 
     /// Translates a command to its counterpart for shared mode if `shared` is set.
@@ -251,7 +260,7 @@ impl Request {
     /// The lock that this request removes from the node, whether by a release or by putting a ticket back in its place.
     pub fn released_lock(&self) -> Option<LockId> {
         match self.command {
-            Command::Swap { from, .. } if self.request_id.kind == RequestKind::Release => Some(from),
+            Command::ReturnTicket { from } => Some(from),
             _ => self.command.is_release().then_some(self.id),
         }
     }

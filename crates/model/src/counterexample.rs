@@ -82,6 +82,7 @@ fn describe_command(command: &Command) -> &'static str {
         Command::Acquire { .. } => "for the lock",
         Command::Swap { from, .. } if from.is_ticket() => "to swap the ticket for a lock",
         Command::Swap { .. } => "to swap its lock for the ticket",
+        Command::ReturnTicket { .. } => "to put the ticket back",
         Command::Extend { .. } => "to extend its lock",
         Command::Repair { .. } => "to repair its lock",
         Command::RaiseFence => "to raise its fence",

@@ -319,7 +319,7 @@ impl ServerPair {
         Request { tokens, unless_marked, ..plain_request(command, keys) }
     }
 
-    /// Draws the transfer, redemption or release of a ticket, and the id of that request. It mostly expects the value
+    /// Draws the transfer, redemption, return or release of a ticket, and the id of that request. It mostly expects the value
     /// that the key has.
     fn draw_ticket_command(&self, rng: &mut Rng, key: &str, lock: LockId) -> (Command, LockId) {
         let ticket = LockId::for_ticket(u128::from_be_bytes(*lock.as_bytes()));
@@ -332,6 +332,7 @@ impl ServerPair {
         match from.is_ticket() {
             true if rng.percent(30) => (Command::Release, ticket),
             true => (Command::Swap { from, ttl_ms }, lock),
+            false if rng.percent(40) => (Command::ReturnTicket { from }, ticket),
             false => (Command::Swap { from, ttl_ms }, ticket),
         }
     }

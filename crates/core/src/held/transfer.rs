@@ -11,6 +11,7 @@
 //!    holder, and a quorum of the voters must have had the ticket.
 //! 3. **A ticket is redeemed at most once.** It is never repaired, a vote uses it up, and any two quorums intersect. Only
 //!    a round that has failed puts the ticket back, and only where the key still has the value that it has swapped in.
+//!    Each node remembers when its copy expires, so no number of such rounds makes a ticket last longer.
 //! 4. **Nobody holds the key in between.** A swap is only sent after the node has replied to every request that could
 //!    set the key, and only counts if it is confirmed while the lease is valid. A node with the ticket has therefore
 //!    refused everybody else since the sender held the lock, and the receiver needs a quorum of such nodes.
@@ -85,7 +86,7 @@ impl Transfer {
 
         let ready = self.unsent - self.lease.lock().nodes_in_flight();
         for node in ready.iter() {
-            self.lease.lock().swap_for_ticket(&mut context.redlock, node, RequestKind::Transfer, self.ticket);
+            self.lease.lock().swap_for_ticket(&mut context.redlock, node, self.ticket);
         }
         self.unsent -= ready;
         self.in_flight |= ready;

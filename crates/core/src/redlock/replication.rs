@@ -437,7 +437,8 @@ impl ReplicatedLock {
 
         if let Some(ticket) = self.ticket_on(node) {
             debug_assert!(command.is_release(), "only a round that has failed puts its ticket back");
-            return self.swap_for_ticket(context, node, kind, ticket);
+            let command = Command::ReturnTicket { from: self.id };
+            return context.send(node, self.slot, kind, command, self.ticket_body(ticket));
         }
 
         let mark = if may_set_keys { self.mark_to_check(context, node) } else { None };
@@ -747,10 +748,13 @@ impl ReplicatedLock {
     }
 
     /// Has a node replace this lock's value with that of the ticket.
-    pub(crate) fn swap_for_ticket(&self, context: &mut RedlockContext, node: usize, kind: RequestKind, ticket: Ticket) {
+    pub(crate) fn swap_for_ticket(&self, context: &mut RedlockContext, node: usize, ticket: Ticket) {
         let command = Command::Swap { from: self.id, ttl_ms: context.config.server_ttl_ms(ticket.ttl) };
-        let body = RequestBody { id: ticket.id, ..RequestBody::for_keys(&self.keys) };
-        context.send(node, self.slot, kind, command, body);
+        context.send(node, self.slot, RequestKind::Transfer, command, self.ticket_body(ticket));
+    }
+
+    fn ticket_body(&self, ticket: Ticket) -> RequestBody<'_> {
+        RequestBody { id: ticket.id, ..RequestBody::for_keys(&self.keys) }
     }
 
     /// Describes a ticket for this lock's key as a lock that may be on these nodes, so that it can be released there.

@@ -279,6 +279,22 @@ fn a_ticket_is_not_lost_while_a_node_that_may_have_it_cannot_vote() {
 }
 
 #[test]
+fn a_ticket_expires_on_time_however_often_it_is_put_back() {
+    let mut fixture = Fixture::new(3);
+    fixture.put_in_transit();
+    let expiry = fixture.nodes[1].expiry("k");
+    fixture.nodes[0].delete("k");
+    fixture.report_down(2);
+
+    for _ in 0..3 {
+        fixture.run_for(ms(1000));
+        let once = AcquireParams { retry: RetryPolicy::NO_WAIT, ..receiver() };
+        assert_eq!(fixture.run_call(once), ClientEventKind::Failed(AcquireFailure::Undecided));
+        assert_eq!(fixture.nodes[1].expiry("k"), expiry);
+    }
+}
+
+#[test]
 fn a_receiver_outlasts_a_short_outage_late_in_its_wait_but_not_a_long_one() {
     for is_short in [true, false] {
         let mut fixture = Fixture::new(3);

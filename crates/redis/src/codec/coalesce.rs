@@ -28,6 +28,7 @@ pub(crate) struct GroupSize {
 pub(super) enum Operation {
     AcquireFenced,
     Swap,
+    StoreTicket,
     RecordTokens,
     Repair,
     Extend,
@@ -41,7 +42,8 @@ impl Operation {
     pub(super) fn of(request: &Request) -> Option<Self> {
         match request.command {
             Command::Acquire { .. } if request.tokens.is_some() => Some(Self::AcquireFenced),
-            Command::Swap { .. } => Some(Self::Swap),
+            Command::Swap { .. } if !request.id.is_ticket() => Some(Self::Swap),
+            Command::Swap { .. } | Command::ReturnTicket { .. } => Some(Self::StoreTicket),
             Command::RecordTokens { .. } => Some(Self::RecordTokens),
             Command::Repair { .. } | Command::RaiseFence => Some(Self::Repair),
             Command::Extend { .. } => Some(Self::Extend),
@@ -118,8 +120,8 @@ fn can_coalesce(first: &Request, other: &Request) -> bool {
         Operation::Shared(_) => {
             is_alike && first.keys == other.keys && first.keys.single().is_some() && first.unless_marked.is_none()
         }
-        // `swap.lua` serves only one key.
-        Operation::Swap => false,
+        // These scripts serve only one key.
+        Operation::Swap | Operation::StoreTicket => false,
         _ => is_alike,
     }
 }
@@ -136,6 +138,7 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
         pipeline.add_command(match operation {
             Operation::AcquireFenced => fencing::encode_acquire(keys, mode, process_name),
             Operation::Swap => fencing::encode_swap(keys[0], mode, process_name),
+            Operation::StoreTicket => command::encode_store_ticket(keys[0], mode, process_name),
             Operation::RecordTokens => fencing::encode_record_tokens(keys, mode, process_name),
             Operation::Repair => fencing::encode_repair(keys, mode, process_name),
             Operation::Extend => command::encode_ttl_change("extend", keys, mode, process_name),

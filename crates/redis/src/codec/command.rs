@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorlock_core::key_layout::{INTENT_SUFFIX, QUEUE_SUFFIX, SHARED_SUFFIX};
+use quorlock_core::key_layout::{INTENT_SUFFIX, QUEUE_SUFFIX, SHARED_SUFFIX, TICKET_SUFFIX};
 use quorlock_core::{
     ChannelId, Command, KeyReply, KeyState, MEMBERSHIP_TTL, NodeError, NodeErrorKind, NotALockReason, QueueAction,
     QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
@@ -14,7 +14,7 @@ use quorlock_core::{
 use redis::{Cmd, Pipeline, Value};
 
 use super::args::{LockValue, MAX_LOCK_VALUE_LEN, RequestKey, SuffixedKey, WaiterIdArg};
-use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, SendMode};
+use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, STORE_TICKET, SendMode};
 use super::{fencing, membership};
 use crate::error;
 
@@ -82,6 +82,21 @@ pub(super) fn encode_ttl_change(direction: &str, locks: &[RequestKey<'_>], mode:
             cmd.arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms);
         }
     }
+    cmd
+}
+
+/// Encodes one eval of `store_ticket.lua`.
+pub(super) fn encode_store_ticket(lock: RequestKey<'_>, mode: SendMode, process_name: &str) -> Cmd {
+    let RequestKey { request, key } = lock;
+    let (from, ttl_ms) = match request.command {
+        Command::Swap { from, ttl_ms } => (from, ttl_ms),
+        Command::ReturnTicket { from } => (from, 0),
+        _ => unreachable!("{:?} stores no ticket", request.command),
+    };
+    let value = |id| LockValue { id, process_name, shared: false };
+
+    let mut cmd = STORE_TICKET.eval(mode, 2, 2 * key.len() + process_name.len() + 180);
+    cmd.arg(key).arg(SuffixedKey(key, TICKET_SUFFIX)).arg(value(request.id)).arg(ttl_ms).arg(value(from));
     cmd
 }
 
@@ -211,6 +226,8 @@ pub(super) fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
         (Command::Repair { .. } | Command::RaiseFence | Command::Swap { .. }, Value::Int(1)) => Some(KeyReply::Granted),
         (Command::Repair { .. } | Command::RaiseFence | Command::Swap { .. }, Value::Int(0)) => Some(KeyReply::Refused),
+        (Command::ReturnTicket { .. }, Value::Int(1)) => Some(KeyReply::Granted),
+        (Command::ReturnTicket { .. }, Value::Int(0)) => Some(KeyReply::Refused),
         (command, value) if request.tokens.is_some() => fencing::decode(command, value),
         (Command::Acquire { .. } | Command::Mark(_), Value::Okay) => Some(KeyReply::Granted),
         (Command::Acquire { .. }, Value::Nil) => Some(KeyReply::Refused),
@@ -274,6 +291,7 @@ fn unexpected_value_error(command: &Command) -> NodeError {
             format!("NotifyNext {{ evict_unresponsive: {evict_unresponsive} }}")
         }
         Command::Swap { ttl_ms, .. } => format!("Swap {{ ttl_ms: {ttl_ms} }}"),
+        Command::ReturnTicket { .. } => "ReturnTicket".to_owned(),
         _ => format!("{command:?}"),
     };
 

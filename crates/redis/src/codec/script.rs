@@ -62,6 +62,7 @@ pub(crate) static ACQUIRE_FENCED: LuaScript = lua_script!("acquire_fenced.lua");
 pub(crate) static RECORD_TOKENS: LuaScript = lua_script!("record_tokens.lua");
 
 pub(crate) static SWAP: LuaScript = lua_script!("swap.lua", "acquire_fenced.lua");
+pub(crate) static STORE_TICKET: LuaScript = lua_script!("store_ticket.lua");
 
 pub(crate) static REPAIR: LuaScript = lua_script!("repair.lua");
 
@@ -71,5 +72,15 @@ pub(crate) static ENQUEUE: LuaScript = lua_script!("is_shared.lua", "enqueue.lua
 pub(crate) static NOTIFY_NEXT: LuaScript = lua_script!("is_shared.lua", "notify_head.lua", "notify_next.lua");
 
 /// The scripts that the handshake loads.
-pub(crate) static SCRIPTS: [&LuaScript; 9] =
-    [&EXTEND, &RELEASE, &ACQUIRE_FENCED, &RECORD_TOKENS, &SWAP, &REPAIR, &SHARED_LOCK, &ENQUEUE, &NOTIFY_NEXT];
+pub(crate) static SCRIPTS: [&LuaScript; 10] = [
+    &EXTEND,
+    &RELEASE,
+    &ACQUIRE_FENCED,
+    &RECORD_TOKENS,
+    &SWAP,
+    &STORE_TICKET,
+    &REPAIR,
+    &SHARED_LOCK,
+    &ENQUEUE,
+    &NOTIFY_NEXT,
+];

@@ -5,7 +5,7 @@
 
 use super::rng::Rng;
 use crate::codec::script::{
-    ACQUIRE_FENCED, ENQUEUE, EXTEND, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, REPAIR, SWAP,
+    ACQUIRE_FENCED, ENQUEUE, EXTEND, LuaScript, NOTIFY_NEXT, RECORD_TOKENS, RELEASE, REPAIR, STORE_TICKET, SWAP,
 };
 
 /// What a script does.
@@ -24,11 +24,12 @@ pub(super) enum ScriptKind {
 /// Identifies a script by its hash or its source.
 pub(super) fn identify_script(script: &[u8]) -> Option<ScriptKind> {
     let is_same = |known: &LuaScript| script == known.hash().as_bytes() || script == known.source.as_bytes();
-    let kinds: [(&LuaScript, ScriptKind); 8] = [
+    let kinds: [(&LuaScript, ScriptKind); 9] = [
         (&EXTEND, ScriptKind::Extend),
         (&RELEASE, ScriptKind::Release),
         (&ACQUIRE_FENCED, ScriptKind::AcquireFenced),
         (&SWAP, ScriptKind::Swap),
+        (&STORE_TICKET, ScriptKind::Swap),
         (&RECORD_TOKENS, ScriptKind::RecordTokens),
         (&REPAIR, ScriptKind::Repair),
         (&ENQUEUE, ScriptKind::Enqueue),

@@ -1,5 +1,5 @@
--- Replaces the value of one key, if it has the expected value. With fencing, this only clears the key, and continues
--- with acquire_fenced.lua, which is appended to this file.
+-- Replaces a ticket with a lock, if the key has the expected value. With fencing, this only clears the key, and
+-- continues with acquire_fenced.lua, which is appended to this file.
 --
 -- KEYS   the lock; with fencing, the key of its fence
 -- ARGV   the new value and the TTL in ms, or with fencing the arguments of acquire_fenced.lua; then the expected value

@@ -98,9 +98,7 @@ impl Simulation {
     /// Notes that a failed round has put a ticket back. The winner's release may have passed that server already, so
     /// `docs/guide/passing-a-lock.md` allows such a copy to stay until it expires.
     pub(crate) fn note_returned_ticket(&mut self, server: usize, request: &Request, reply: &Reply) {
-        let is_return =
-            request.request_id.kind == RequestKind::Release && matches!(request.command, Command::Swap { .. });
-        if is_return
+        if matches!(request.command, Command::ReturnTicket { .. })
             && reply.vote().is_some_and(|vote| !vote.granted.is_empty())
             && let Some(record) = self.tickets.iter_mut().find(|record| record.ticket.id == request.id)
         {
