@@ -540,8 +540,16 @@ impl NodeTable {
 
     /// The current state of each node that has been reported before, so that a new client can catch up.
     pub(crate) fn changes(&self, now: Instant) -> VecDeque<NodeChange> {
-        let reported = (0..self.len()).filter(|node| self.last_reported[*node].is_some());
-        reported.map(|node| self.build_change(node, now)).collect()
+        let catch_up = |node: usize| {
+            let state = self.last_reported[node]?;
+            let change = self.build_change(node, now);
+            if !self.is_briefly_quarantined(node) {
+                return Some(change);
+            }
+            // Nobody is told when such a quarantine ends, so the new client learns what the others were last told.
+            Some(NodeChange { node, state, error: change.error.filter(|_| state != NodeState::Up) })
+        };
+        (0..self.len()).filter_map(catch_up).collect()
     }
 
     fn build_change(&self, node: usize, now: Instant) -> NodeChange {

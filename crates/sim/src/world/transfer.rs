@@ -1,6 +1,6 @@
 //! The part of the application that transfers locks, and delivers their tickets to the receivers.
 
-use quorlock_core::{Command, EngineInput, LockId, ReleaseResult, Reply, Request, RequestKind, Ticket};
+use quorlock_core::{Command, EngineInput, LockId, ReleaseResult, Reply, Request, Ticket};
 
 use super::call::KEYS;
 use crate::clock::Time;
