@@ -18,7 +18,7 @@ import { NO_VOTES } from '../errors/votes'
 import { channels, traceRelease } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
 import { findTicketConflict, type HoldOptions, type LockRequest, TIMING } from '../options/options'
-import { now, setTimeout } from '../runtime/clock'
+import { now, systemClock } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
 import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
@@ -486,7 +486,7 @@ export abstract class Lease implements Grant {
     if (this.#isObserved) return
     if (this.#canThrowLoss) {
       // The error has to wait for the end of the callback, which may never come.
-      setTimeout(() => this.resumeWarning(), TIMING.lossWarningDelay).unref()
+      systemClock.after(TIMING.lossWarningDelay, () => this.resumeWarning(), { unref: true })
       return
     }
     if (!isFirstWarning('LOST')) return

@@ -9,7 +9,7 @@ import { formatKeys } from '../errors/messages'
 import { formatFault, formatVotes } from '../errors/votes'
 import { callListener } from '../events/emitter'
 import type { Redlock } from '../redlock'
-import { setTimeout } from '../runtime/clock'
+import { systemClock } from '../runtime/clock'
 import { PARTS } from '../runtime/symbols'
 import { DEFAULT_NAME } from './tokens'
 
@@ -104,7 +104,7 @@ function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) 
   function writeLine(key: ThrottleKey, count: number, error: LockError): unknown {
     const suppressed: SuppressedFailures = { count: 0 }
     throttled.set(key, suppressed)
-    runOutsideRequest(() => setTimeout(() => flush(key, suppressed), THROTTLE_MS).unref())
+    runOutsideRequest(() => systemClock.after(THROTTLE_MS, () => flush(key, suppressed), { unref: true }))
 
     return warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.message}`)
   }

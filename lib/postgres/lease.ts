@@ -6,7 +6,7 @@ import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
 import type { LockRequest } from '../options/options'
-import { now, setTimeout } from '../runtime/clock'
+import { now, systemClock } from '../runtime/clock'
 import type * as api from '../types'
 import type { Transaction } from './transaction'
 
@@ -103,7 +103,7 @@ export class PostgresLease extends Lease {
     if (this.#isLost || remainingMs <= 0) return this.releaseInStore()
 
     this.#isHeldForTtl = true
-    setTimeout(() => this.releaseInStore(), remainingMs).unref()
+    systemClock.after(remainingMs, () => this.releaseInStore(), { unref: true })
     return 'heldForTtl'
   }
 

@@ -29,7 +29,7 @@ import {
   type RetryPolicy,
   type Settings,
 } from '../options/options'
-import { now, setTimeout } from '../runtime/clock'
+import { now, sleep } from '../runtime/clock'
 import type * as api from '../types'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
 import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
@@ -220,7 +220,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
 function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<unknown> {
   return new Promise((resolve) => {
-    setTimeout(resolve, ms)
+    sleep(ms).then(resolve)
     signal.onabort = resolve
   })
 }

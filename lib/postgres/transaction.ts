@@ -3,7 +3,7 @@
 
 import type { Duplex } from 'node:stream'
 import type { DatabaseError, Pool, PoolClient, QueryResult } from 'pg'
-import { clearTimeout, setTimeout, withTimeout } from '../runtime/clock'
+import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
 
@@ -73,7 +73,7 @@ export class Transaction {
   /** Resolves when the latest statement has succeeded or failed. */
   #lastQuery: Promise<unknown> = Promise.resolve()
   #isReleased = false
-  #keepAliveTimer: NodeJS.Timeout | undefined
+  #cancelKeepAlive: (() => void) | undefined
 
   private constructor(client: PoolClient, answerTimeoutMs: number) {
     this.#client = client
@@ -163,7 +163,7 @@ export class Transaction {
   /** The periodic statement also detects a dead connection, of which there may be no other sign after a failover. */
   #scheduleKeepAlive(): void {
     const sendKeepAlive = () => this.keepAlive().then(() => this.#scheduleKeepAlive(), noop)
-    this.#keepAliveTimer = setTimeout(sendKeepAlive, KEEP_ALIVE_INTERVAL_MS).unref()
+    this.#cancelKeepAlive = systemClock.after(KEEP_ALIVE_INTERVAL_MS, sendKeepAlive, { unref: true })
   }
 
   /** Resolves to null if the wait times out. An abort destroys the connection, which ends the statement. */
@@ -207,7 +207,7 @@ export class Transaction {
     if (this.#isReleased) return
 
     this.#isReleased = true
-    clearTimeout(this.#keepAliveTimer)
+    this.#cancelKeepAlive?.()
 
     // A broken connection keeps its listener, because it may emit further errors while it closes.
     if (isReusable) this.#client.off('error', this.#onError)

@@ -1,10 +1,9 @@
 // The real timers and the real clock of Node.js, and the `Clock` interface through which an instance reads the time.
 //
-// Test runners replace the global timers with fake ones. Vitest also replaces those of node:timers, possibly before
-// this file is loaded. Locks expire in real time, so every other file takes its timers from here.
+// Test runners replace the global timers with fake ones. Vitest and node:test also replace those of node:timers,
+// possibly before this file is loaded. Locks expire in real time, so every other file takes its timers from here.
 
 import { performance } from 'node:perf_hooks'
-import timers from 'node:timers'
 import { scheduler } from 'node:timers/promises'
 
 /** The source of time of an instance: `systemClock`, or the manual clock of a `FakeCluster`. */
@@ -24,19 +23,13 @@ export interface TimerOptions {
   unref?: boolean
 }
 
-type TimerName = 'setTimeout' | 'clearTimeout'
-
 /**
- * Jest and Vitest use @sinonjs/fake-timers, whose fake functions have a `clock` property. That clock keeps each
- * original function under its name with a leading underscore.
+ * The promise form of `setTimeout`. `node:test` replaces the method on `scheduler` itself, but not on its prototype, and
+ * other test runners leave it alone.
  */
-function getRealTimer<Name extends TimerName>(name: Name): (typeof timers)[Name] {
-  const { clock } = timers[name] as { clock?: Record<string, (typeof timers)[Name]> }
-  return clock?.[`_${name}`] ?? timers[name]
-}
-
-export const setTimeout: typeof timers.setTimeout = getRealTimer('setTimeout')
-export const clearTimeout: typeof timers.clearTimeout = getRealTimer('clearTimeout')
+const wait: (ms: number, options?: { signal: AbortSignal; ref: boolean }) => Promise<void> = (
+  Object.getPrototypeOf(scheduler).wait ?? scheduler.wait
+).bind(scheduler)
 
 /** Resolves when `setImmediate` would call back. Unlike that function, no test runner replaces it. */
 export const endOfTurn = (): Promise<void> => scheduler.yield()
@@ -49,9 +42,18 @@ export const systemClock: Clock = Object.freeze({
   now,
 
   after(ms: number, fn: () => void, { unref = false }: TimerOptions = {}) {
-    const timer = setTimeout(fn, ms)
-    if (unref) timer.unref()
-    return () => clearTimeout(timer)
+    const controller = new AbortController()
+    const { signal } = controller
+
+    // The timer can still be cancelled between its expiry and the microtask that calls `fn`.
+    const fire = () => {
+      if (!signal.aborted) fn()
+    }
+    const ignoreCancellation = () => {}
+    wait(ms, { signal, ref: !unref }).then(fire, ignoreCancellation)
+
+    // Without a reason, each cancellation would create a DOMException, which is slow.
+    return () => controller.abort('cancelled')
   },
 
   defer(fn: () => void) {
@@ -60,7 +62,7 @@ export const systemClock: Clock = Object.freeze({
 })
 
 export function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms))
+  return wait(ms)
 }
 
 /**
@@ -71,15 +73,15 @@ export function sleep(ms: number): Promise<void> {
  * the end of the turn, so that a reply that arrived in the meantime still counts.
  */
 export async function withTimeout<T>(ms: number, promise: T | PromiseLike<T>, problem: string): Promise<T> {
-  let timer: NodeJS.Timeout | undefined
+  let cancelTimer: (() => void) | undefined
   const timeout = new Promise<never>((_, reject) => {
     const error = Object.assign(new Error(`${problem} within ${ms} ms`), { code: 'TIMEOUT' })
-    timer = setTimeout(() => endOfTurn().then(() => reject(error)), ms)
+    cancelTimer = systemClock.after(ms, () => endOfTurn().then(() => reject(error)))
   })
 
   try {
     return await Promise.race([promise, timeout])
   } finally {
-    clearTimeout(timer)
+    cancelTimer?.()
   }
 }
