@@ -3,8 +3,10 @@
 const { describe } = require('node:test')
 const { needsRedis } = require('../helpers/platform')
 const { describeProviderContract } = require('./provider-contract')
-const { connectRedlock } = require('../helpers/quorlock')
+const { connectRedlock, enableRestartGuard } = require('../helpers/quorlock')
 const { useCluster } = require('../../testbed/cluster')
+
+enableRestartGuard()
 
 describe('on three Redis servers', needsRedis, () => {
   const cluster = useCluster(3)

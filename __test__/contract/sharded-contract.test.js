@@ -2,10 +2,12 @@
 
 const { before, describe } = require('node:test')
 const { describeProviderContract } = require('./provider-contract')
-const { connectRedlock } = require('../helpers/quorlock')
+const { connectRedlock, enableRestartGuard } = require('../helpers/quorlock')
 const { needsRedis } = require('../helpers/platform')
 const { createSuiteScope } = require('../helpers/suite')
 const { startSharded } = require('../helpers/topologies')
+
+enableRestartGuard()
 
 describe('on a Redis Cluster', needsRedis, () => {
   const scope = createSuiteScope()

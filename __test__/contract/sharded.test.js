@@ -14,6 +14,7 @@ const { startSharded } = require('../helpers/topologies')
 const { AS_OTHER_PROCESS, connectRedlock, Redlock, uniqueKey } = quorlock
 const TTL = 20_000
 
+quorlock.enableRestartGuard()
 quorlock.setDefaultOptions({ sharded: true })
 
 describe('the API on a Redis Cluster with sharded: true', needsRedis, () => {

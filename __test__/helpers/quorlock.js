@@ -10,8 +10,8 @@ const { waitFor } = require('../../testbed/wait')
 /** If set, every instance uses fencing. Whatever works without fencing must also work with it. */
 const isFenced = process.env.QUORLOCK_TEST_FENCING === '1'
 /**
- * The restart guard is off because tests use freshly started servers, which would otherwise grant no locks for a
- * second.
+ * The restart guard is off because many tests start servers of their own, which would otherwise grant no locks for a
+ * second. The contract tests share their servers, so they can afford the default and call enableRestartGuard().
  */
 const DEFAULT_OPTIONS = { ...PATIENT, restartGuard: false, ...(isFenced && { fencing: true }) }
 

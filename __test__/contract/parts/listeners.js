@@ -1,11 +1,11 @@
 'use strict'
 
-// How listeners receive the 'lost' event.
+// How listeners receive the 'lost' event and the events of the nodes.
 
 const { test } = require('node:test')
 const events = require('node:events')
 const assert = require('node:assert/strict')
-const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { connectAllNodes, createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 module.exports = (backend) => {
@@ -32,5 +32,20 @@ module.exports = (backend) => {
     redlock.off('lost', listener)
     await acquireAndLetExpire('third')
     assert.deepEqual(heard, ['first', 'once', 'second'])
+  })
+
+  // Both instances share their connections, and the restart guard judges young servers again for each new prefix.
+  test("a later instance with another keyPrefix emits 'nodeUp' for every node, and no 'nodeDown'", async (t) => {
+    await connectAllNodes(t, backend.nodes)
+    const redlock = createRedlock(t, backend.nodes, { keyPrefix: `${backend.keyPrefix ?? ''}later:` })
+    const up = new Set()
+    const down = []
+    redlock.on('nodeUp', ({ node }) => up.add(node)).on('nodeDown', (event) => down.push(event))
+
+    await redlock.connect({ timeout: 60_000 })
+    const hasReported = ({ name }) => up.has(name) || down.some(({ node }) => node === name)
+    await waitFor(() => redlock.stats().nodes.every(hasReported), { what: 'every node is announced' })
+
+    assert.deepEqual(down, [])
   })
 }
