@@ -735,5 +735,6 @@ export const mutantTests = {
   TicketLifeBeginsAgain: 'a_ticket_expires_on_time_however_often',
   TicketPutWhereMissing: 'in_a_wide_round_a_ticket_needs_a_quorum',
   WideRoundLeavesNoMark: 'a_young_server_gets_the_grant_mark',
+  WindowGrowsUnused: 'each_burst_begins_with_a_small_window',
   YoungVoterNotAwaited: 'young_servers_do_not_outvote',
 }
