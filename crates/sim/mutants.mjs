@@ -536,6 +536,10 @@ export const mutants = {
     'A round that cannot win is still sent to the remaining nodes.',
     ['redlock/round.rs', 'round.tally.result_by(rule, &context.config) != VoteResult::Rejected', 'true'],
   ],
+  KeepsKeysOnlyWithSpareNode: [
+    'A call for several keys ends a lost round before it knows which keys it could keep.',
+    ['acquire/mod.rs', 'self.awaits_votes_on_earlier_keys(context.quorum())', 'false'],
+  ],
   NeverBackfills: [
     'A call that is blocked on one key holds up its other keys for its whole wait.',
     ['acquire/backfill.rs', 'now >= backfill.turn_end', 'false'],
@@ -729,6 +733,7 @@ export const mutantTests = {
   ExpiredCountsAsLost: 'a_late_reply_ends_a_lock_only_if',
   FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
   FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
+  KeepsKeysOnlyWithSpareNode: 'even_if_the_first_refusal_defeats',
   OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',
   ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
   StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',

@@ -23,6 +23,7 @@ use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::keys::KeyMask;
 use crate::prelude::*;
 use crate::redlock::replication::ReplicatedLock;
+use crate::redlock::tally::VoteResult;
 use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
@@ -66,19 +67,32 @@ impl Acquisition {
         awaited_key.map_or(self.params.keys.mask(), KeyMask::only)
     }
 
+    /// Whether a round that is lost has to go on, because the remaining votes decide which keys the call can keep.
+    /// Without a spare node, the first refusal comes before any key has a quorum.
+    pub(super) fn awaits_votes_on_earlier_keys(&self, quorum: usize) -> bool {
+        let tally = self.round.tally();
+        let is_undecided = |key| tally.result_for(key, quorum) == VoteResult::Pending;
+
+        self.variations.backfill.is_some()
+            && self.round.was_sent()
+            && (0..self.choose_awaited_key(quorum).unwrap_or(0)).any(is_undecided)
+    }
+
+    /// A key whose queue the call has left must not begin a new turn while another key still blocks it.
+    fn choose_awaited_key(&self, quorum: usize) -> Option<usize> {
+        let blocking = self.round.tally().blocking_keys(quorum);
+        (blocking - self.queues.left).iter().chain(blocking.iter()).next()
+    }
+
     /// Chooses the key to wait for after a failed round, and takes the keys before it out of the `lock` that is about to
     /// be released.
     pub(super) fn keep_earlier_keys(&mut self, context: &mut CallContext<'_>, lock: &mut ReplicatedLock) {
+        let awaited_key = self.choose_awaited_key(context.quorum());
         let Some(backfill) = &mut self.variations.backfill else { return };
-
-        // A key whose queue the call has left must not begin a new turn while another key still blocks it.
-        let tally = self.round.tally();
-        let blocking = tally.blocking_keys(context.quorum());
-        let awaited_key = (blocking - self.queues.left).iter().chain(blocking.iter()).next();
         let previous_key = core::mem::replace(&mut backfill.awaited_key, awaited_key);
 
         // A key that is kept on a minority would keep no rival out, and only stop its holder from replicating the lock.
-        let is_won = |key: &usize| tally.count_grants(*key) >= context.quorum();
+        let is_won = |key: &usize| self.round.tally().result_for(*key, context.quorum()) == VoteResult::Granted;
         let count = (0..awaited_key.unwrap_or(0)).take_while(is_won).count();
         if count > 0 {
             backfill.kept = Some(Box::new(lock.split_off_first(&mut context.common.redlock, count)));

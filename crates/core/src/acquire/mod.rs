@@ -576,6 +576,9 @@ impl Acquisition {
             token_quorum = self.round.tally().min_grant_count();
         }
         result = self.round.result_with_ticket(result, context.quorum());
+        if result == VoteResult::Rejected && self.awaits_votes_on_earlier_keys(context.quorum()) {
+            result = VoteResult::Pending;
+        }
 
         if result != VoteResult::Pending && self.round.was_sent() {
             let now = context.now();

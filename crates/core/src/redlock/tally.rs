@@ -107,19 +107,29 @@ impl Tally {
 
     /// Decides the vote as soon as the outstanding replies can no longer change its result.
     pub(crate) fn result(&self, quorum: usize) -> VoteResult {
-        let spare_nodes = self.votes.len() - quorum;
-        let mut is_granted = true;
-
+        let mut result = VoteResult::Granted;
         for key in self.all_keys.iter() {
-            let votes_for = self.count_grants(key);
-            let votes_against = self.count_votes(|vote| vote.replied && !vote.granted.contains(key));
-            if votes_against > spare_nodes {
-                return VoteResult::Rejected;
+            match self.result_for(key, quorum) {
+                VoteResult::Rejected => return VoteResult::Rejected,
+                VoteResult::Pending => result = VoteResult::Pending,
+                VoteResult::Granted => {}
             }
-            is_granted &= votes_for >= quorum;
         }
+        result
+    }
 
-        if is_granted { VoteResult::Granted } else { VoteResult::Pending }
+    /// Like [`Self::result`], for one of the keys.
+    pub(crate) fn result_for(&self, key: usize, quorum: usize) -> VoteResult {
+        let votes_for = self.count_grants(key);
+        let votes_against = self.count_votes(|vote| vote.replied && !vote.granted.contains(key));
+
+        if votes_against > self.votes.len() - quorum {
+            VoteResult::Rejected
+        } else if votes_for >= quorum {
+            VoteResult::Granted
+        } else {
+            VoteResult::Pending
+        }
     }
 
     /// Like [`Self::result`], for a round with this rule.
@@ -182,7 +192,7 @@ impl Tally {
         let refused = self.refused_keys();
         let mut lost = KeyMask::NONE;
         for key in refused.iter() {
-            if self.count_votes(|vote| !vote.replied || vote.granted.contains(key)) < quorum {
+            if self.result_for(key, quorum) == VoteResult::Rejected {
                 lost.insert(key);
             }
         }
@@ -208,7 +218,7 @@ impl Tally {
         min_count
     }
 
-    pub(crate) fn count_grants(&self, key: usize) -> usize {
+    fn count_grants(&self, key: usize) -> usize {
         self.count_votes(|vote| vote.granted.contains(key))
     }
 

@@ -105,8 +105,22 @@ fn during_its_turn_a_call_keeps_the_keys_before_the_one_that_another_process_hol
 }
 
 #[test]
+fn a_call_keeps_its_earlier_keys_even_if_the_first_refusal_defeats_its_round() {
+    for (node_count, down_count) in [(2, 0), (3, 1), (4, 0), (5, 1)] {
+        let mut fixture = Fixture::new(node_count);
+        (0..down_count).for_each(|node| fixture.report_down(node));
+        fixture.nodes.iter_mut().for_each(|node| node.set_forever("pen", OTHER_LOCK));
+        fixture.acquire(multi_key(&["book", "pen"]));
+
+        fixture.run_for(ms(10));
+        assert_eq!(fixture.count_nodes_with("book"), node_count - down_count);
+    }
+}
+
+#[test]
 fn a_call_keeps_no_key_that_only_a_minority_has_granted() {
     let mut fixture = Fixture::new(3);
+    fixture.report_down(2);
     fixture.nodes[0].set_forever("book", OTHER_LOCK);
     fixture.nodes.iter_mut().for_each(|node| node.set_forever("pen", OTHER_LOCK));
     fixture.acquire(multi_key(&["book", "pen"]));

@@ -31,7 +31,7 @@ impl Simulation {
         self.servers.iter_mut().for_each(|server| server.expire(now));
 
         for (key, name) in KEYS.iter().enumerate() {
-            if !self.is_idle(key) {
+            if !self.is_idle(key) || self.has_expired_unannounced(key) {
                 self.idle_since[key] = None;
                 continue;
             }
@@ -63,6 +63,13 @@ impl Simulation {
 
         // A waiter whose ttl is too short for the network may never win a round.
         is_free && self.has_running_waiter(1 << key) && self.waiters().all(|call| call.op.ttl >= self.min_viable_ttl())
+    }
+
+    /// Whether a holder has let the key expire, and was granted it after all waiters had read the expiry of an earlier
+    /// holder. A waiter far back in the queue finds that out only at its next poll.
+    fn has_expired_unannounced(&self, key: usize) -> bool {
+        let mut holds = self.calls.all.iter().filter(|call| call.op.keys == 1 << key).flat_map(|call| &call.hold);
+        holds.any(|hold| hold.is_lost && self.waiters_for(1 << key).all(|waiter| waiter.started_at < hold.granted_at))
     }
 
     /// Whether calls disagree about the number of permits, which the guarantees exclude. A holder that knows of fewer

@@ -1,6 +1,6 @@
 //! Scenarios for the two opposite duties of a call for several keys: not to hold up free keys, and not to starve.
 //!
-//! No faults occur, and each call has a wait that is only long enough if the engine meets that duty.
+//! At most one server is down, and each call has a wait that is only long enough if the engine meets that duty.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use quorlock_core::RetryPolicy;
 
 use super::{acquire, allow_long_holds, draw_process, synchronize_clocks};
 use crate::clock::{MS, SECOND, Time};
-use crate::plan::{Op, Plan};
+use crate::plan::{DataLoss, Fault, FaultKind, Op, Plan};
 use crate::rng::Rng;
 use crate::world::call::KEYS;
 
@@ -64,6 +64,13 @@ pub(super) fn keep_single_keys_busy(rng: &mut Rng, plan: &mut Plan, ops: &mut Ve
 
     ops.sort_by_key(|op| op.at);
     plan.heal_at = start + 2 * call_count * hold_for + 5 * SECOND;
+
+    // Without a spare server, the first refusal defeats a round.
+    if plan.config.node_count > plan.config.quorum && plan.servers.len() == plan.config.node_count && rng.percent(40) {
+        let (server, at) = (rng.index(plan.servers.len()), start - 3 * SECOND);
+        let outage = FaultKind::Restart { server, duration: plan.heal_at - at, data_loss: DataLoss::Nothing };
+        plan.faults.push(Fault::at(at, outage));
+    }
 }
 
 /// Calls that poll have no order, so only processes with notifications compete with each other.
