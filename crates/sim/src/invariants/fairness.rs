@@ -97,7 +97,7 @@ impl Simulation {
                 continue;
             };
             let is_in_use = key_indices(mask).any(|key| self.is_in_use(key, permit_count));
-            if is_in_use || self.waiters_for(mask).all(|call| self.is_behind_call_for_other_keys(call)) {
+            if is_in_use || self.is_reserved_by_turn(mask) {
                 self.free_since[usize::from(mask)] = Time::MAX;
                 continue;
             }
@@ -167,8 +167,14 @@ impl Simulation {
         eviction_timeout * round_count * (1 + unresponsive_count) + reserved_time + recovery_time
     }
 
-    /// Whether an earlier call of the same process waits for one of this call's keys and for another. It may have its
-    /// turn, whose length the scenarios with several keys check.
+    /// Whether each waiter that could take these keys may be kept from them by the turn of a call for several keys. The
+    /// scenarios with several keys check how long that lasts.
+    fn is_reserved_by_turn(&self, mask: u8) -> bool {
+        let mut ready = self.waiters_for(mask).filter(|call| self.notifiable_since(call).is_some()).peekable();
+        ready.peek().is_some() && ready.all(|call| self.is_behind_call_for_other_keys(call))
+    }
+
+    /// Whether an earlier call of the same process waits for one of this call's keys and for another.
     fn is_behind_call_for_other_keys(&self, call: &Call) -> bool {
         let mut earlier =
             self.waiters().filter(|other| other.op.process == call.op.process && other.order < call.order);
