@@ -411,11 +411,7 @@ export const mutants = {
   ],
   ConflictIgnored: [
     'A quorum is enough for a lock although processes with a conflicting membership also hold locks.',
-    [
-      'membership/mod.rs',
-      'self.has_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;',
-      '',
-    ],
+    ['membership/comparison.rs', 'return Compatibility::Conflict;', ''],
   ],
   LateRefusalIgnored: [
     'A process that detects a conflict late holds on to its lock, although a node in both memberships refuses it.',
@@ -425,8 +421,8 @@ export const mutants = {
     'Memberships with the same size and quorum are assumed to be equal, although a name may resolve to two servers.',
     [
       'membership/mod.rs',
-      'age > RECORD_MAX_AGE_S',
-      'age > RECORD_MAX_AGE_S || membership.size_and_quorum() == own.size_and_quorum()',
+      'compare(own, report)',
+      'if report.membership.size_and_quorum() == (node_count, quorum) { Compatibility::Compatible } else { compare(own, report) }',
     ],
   ],
   LocksForgotten: [

@@ -15,6 +15,7 @@
 //! and one server can have two names. In this module, a `run` is the first eight hex digits of a `run_id`. The records
 //! also show whether a young server is new, which [`probation`] relies on.
 
+mod comparison;
 pub(crate) mod probation;
 pub(crate) mod record;
 
@@ -26,6 +27,7 @@ use core::time::Duration;
 use crate::config::{Config, RestartGuard};
 use crate::key_layout::MEMBERSHIP_SUFFIX;
 use crate::keys::Keys;
+use crate::membership::comparison::{Compatibility, OwnServers, Report, compare, find_foreign_servers};
 use crate::membership::record::{Membership, MembershipRecord};
 use crate::nodes::mask::NodeMask;
 use crate::nodes::table::Voter;
@@ -75,6 +77,16 @@ impl RecordSnapshot {
     /// Extrapolates the server's uptime.
     fn uptime_at(&self, now: Instant) -> Duration {
         self.uptime.saturating_add(now.saturating_duration_since(self.read_at))
+    }
+
+    /// The memberships whose processes may want a lock at any time.
+    fn current_reports(&self, now: Instant) -> impl Iterator<Item = Report<'_>> + Clone {
+        let uptime_s = self.uptime_at(now).as_secs();
+        let reports = self.distinct_records.keys().map(move |record| Report {
+            membership: &record.membership,
+            age_s: uptime_s.saturating_sub(record.last_seen_s.into()),
+        });
+        reports.filter(|report| report.age_s <= RECORD_MAX_AGE_S)
     }
 
     /// Replaces the records under `key`, ignoring those from other runs of the server.
@@ -156,13 +168,9 @@ pub(crate) struct MembershipTracker {
     /// own servers can be a later run of a foreign one, so a restart must not make their memberships look like this
     /// process's.
     foreign_servers: BTreeSet<u32>,
-    /// A server that is taken for a restarted one has no full vote until its quarantine is over.
     has_quarantine: bool,
-    has_conflict: bool,
-    /// A trusted server has either replaced one in a recent record or runs beside it, and only the second is a conflict.
-    /// The next report of that record's process tells which. With the default `maxTtl`, that report comes before the
-    /// server's quarantine ends.
-    may_have_conflict: bool,
+    /// The worst result of comparing this process's servers with a record.
+    compatibility: Compatibility,
     /// When the present conflict began. It is only reset once all nodes vote, since a missing voter can hide a
     /// conflict.
     conflict_since: Option<Instant>,
@@ -191,8 +199,7 @@ impl MembershipTracker {
             was_active: false,
             foreign_servers: BTreeSet::new(),
             has_quarantine: matches!(config.restart_guard, RestartGuard::Observed | RestartGuard::Strict),
-            has_conflict: false,
-            may_have_conflict: false,
+            compatibility: Compatibility::Compatible,
             conflict_since: None,
         }
     }
@@ -479,63 +486,35 @@ impl MembershipTracker {
         }
     }
 
-    /// Compares the recorded memberships with the servers that this process currently reaches.
+    /// Schedules a write to all nodes if the voters differ from this process's record in a way that matters to others.
     ///
-    /// Two quorums can be disjoint if their sizes add up to no more than the union of both sets of servers. The
-    /// difficulty is that a restart changes a server's `run_id`, so that one server can look like two.
-    ///
-    /// A conflict begins and ends only here, so this must be called whenever the records or the voters have changed.
-    pub(crate) fn detect_conflict(&mut self, now: Instant, voters: &[Voter]) {
+    /// Other processes must learn of a new voter before they meet a lock that relies on it. And once the voters are
+    /// trusted, new processes need not wait to find that out for themselves.
+    pub(crate) fn announce_voters(&mut self, voters: &[Voter]) {
         let Some(own) = self.own else { return };
-        let has_all_nodes = voters.len() == usize::from(own.node_count);
 
-        // Other processes must learn of a new voter before they meet a lock that relies on it. And once the voters are
-        // trusted, new processes need not wait to find that out for themselves.
         let has_new_voter = voters.iter().any(|voter| !own.servers().contains(&voter.run_id_prefix));
         let have_become_trusted = !own.are_trusted && !voters.is_empty() && voters.iter().all(|voter| voter.is_trusted);
         if has_new_voter || have_become_trusted {
             self.full_write_due = self.all_nodes();
         }
+    }
 
-        self.has_conflict = false;
-        self.may_have_conflict = false;
-        let known_foreign = core::mem::take(&mut self.foreign_servers);
-        for snapshot in self.snapshots.iter().flatten() {
-            let uptime = snapshot.uptime_at(now).as_secs();
-            for MembershipRecord { membership, last_seen_s, .. } in snapshot.distinct_records.keys() {
-                let age = uptime.saturating_sub((*last_seen_s).into());
-                if age > RECORD_MAX_AGE_S {
-                    continue;
-                }
+    /// Compares the recorded memberships with the servers that this process currently reaches.
+    ///
+    /// A conflict begins and ends only here, so this must be called whenever the records or the voters have changed.
+    pub(crate) fn detect_conflict(&mut self, now: Instant, voters: &[Voter]) {
+        let Some(Membership { node_count, quorum, .. }) = self.own else { return };
+        let has_all_nodes = voters.len() == usize::from(node_count);
+        let known_foreign = &self.foreign_servers;
+        let own = OwnServers { quorum, voters, has_all_nodes, has_quarantine: self.has_quarantine, known_foreign };
 
-                // Count the voters that the record may know under the `run_id` of an earlier run.
-                let started_since_report = |voter: &Voter| voter.uptime.as_secs() < age + UPTIME_SLACK_S;
-                let is_unrecorded = |voter: &&Voter| !membership.servers().contains(&voter.run_id_prefix);
-                let restarted = voters.iter().filter(is_unrecorded).filter(|voter| started_since_report(voter)).count();
-                let other_servers =
-                    membership.servers().iter().filter(|run| voters.iter().all(|voter| voter.run_id_prefix != **run));
+        let reports = self.snapshots.iter().flatten().flat_map(|snapshot| snapshot.current_reports(now));
+        let worst = reports.clone().map(|report| compare(own, report)).max();
+        self.compatibility = worst.unwrap_or(Compatibility::Compatible);
+        self.foreign_servers = reports.flat_map(|report| find_foreign_servers(own, report)).collect();
 
-                // If all nodes vote and none has restarted, the record's other servers cannot be this process's.
-                let are_proven_foreign = has_all_nodes && restarted == 0;
-                self.foreign_servers
-                    .extend(other_servers.clone().filter(|run| are_proven_foreign || known_foreign.contains(run)));
-
-                // A restarted voter and the unknown server that it may have been count as one.
-                let replaceable = other_servers.clone().filter(|run| !known_foreign.contains(run)).count();
-                let union_size = voters.len() + other_servers.count() - restarted.min(replaceable);
-                self.has_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;
-
-                // If the earlier server is in fact still up, the record's process will say so in its next report. Until
-                // then, it may lock there without having read this process's record.
-                if self.has_quarantine && age <= MISSED_SYNC_AFTER.as_secs() + UPTIME_SLACK_S {
-                    let new_voters = voters.iter().filter(is_unrecorded).filter(|voter| voter.is_trusted).count();
-                    let union_size = membership.servers().len() + new_voters;
-                    self.may_have_conflict |= usize::from(own.quorum) + usize::from(membership.quorum) <= union_size;
-                }
-            }
-        }
-
-        if self.has_conflict {
+        if self.has_conflict() {
             self.conflict_since.get_or_insert(now);
         } else if has_all_nodes {
             self.conflict_since = None;
@@ -544,12 +523,12 @@ impl MembershipTracker {
 
     /// Whether a lock needs every node that is up, because a process with another membership may hold it.
     pub(crate) fn needs_all_nodes(&self) -> bool {
-        self.has_conflict || self.may_have_conflict
+        self.compatibility != Compatibility::Compatible
     }
 
     /// Whether the records show a process whose quorums may not intersect with this one's.
     pub(crate) fn has_conflict(&self) -> bool {
-        self.has_conflict
+        self.compatibility == Compatibility::Conflict
     }
 
     /// Whether the conflict has lasted longer than a change of the nodes should take.
@@ -613,41 +592,6 @@ mod tests {
     }
 
     const OLD_VOTERS: [(u32, u64); 3] = [(1, 1000), (2, 1000), (3, 1000)];
-
-    #[test]
-    fn memberships_conflict_if_their_quorums_may_not_intersect() {
-        let mut tracker = new_tracker();
-        let five = Membership { node_count: 5, quorum: 3, ..THREE_NODES };
-        for (membership, servers, quorums_intersect) in [
-            (THREE_NODES, &[1, 2, 3][..], true),
-            (THREE_NODES, &[1, 2], true),
-            (THREE_NODES, &[1, 2, 4], false),
-            (THREE_NODES, &[1, 4], false),
-            (Membership { quorum: 3, ..THREE_NODES }, &[1, 2, 4], true),
-            (Membership { quorum: u8::MAX, ..THREE_NODES }, &[1, 2, 3], true), // a corrupt record
-            (ONE_NODE, &[1], false),
-            (five, &[1, 2, 3], true),
-            (five, &[1, 2, 3, 4, 5], false),
-        ] {
-            read(&mut tracker, 0, &[record(membership, servers, 10)]);
-            assert_eq!(detects_conflict(&mut tracker, &OLD_VOTERS), !quorums_intersect, "{servers:?}");
-        }
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 4], 10)]);
-        assert!(!detects_conflict(&mut tracker, &OLD_VOTERS[..2]), "the third node has no vote yet");
-    }
-
-    #[test]
-    fn a_server_that_has_restarted_since_the_report_is_not_counted_as_another_server() {
-        let mut tracker = new_tracker();
-        read(&mut tracker, 0, &[record(THREE_NODES, &[1, 2, 3], 10)]);
-        let restarted = |uptime| [(1, 1000), (2, 1000), (4, uptime)];
-        assert!(!detects_conflict(&mut tracker, &restarted(5)));
-        assert!(!detects_conflict(&mut tracker, &restarted(12)), "uptimes are not exact");
-        assert!(!detects_conflict(&mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two have restarted");
-        assert!(detects_conflict(&mut tracker, &restarted(13)), "both servers were up at once");
-        read(&mut tracker, 0, &[record(ONE_NODE, &[1], 10)]);
-        assert!(detects_conflict(&mut tracker, &[(1, 1000), (5, 5), (4, 5)]), "two are new");
-    }
 
     #[test]
     fn a_lock_needs_all_nodes_while_a_trusted_server_may_or_may_not_be_a_restarted_one() {
@@ -747,10 +691,10 @@ mod tests {
         (0..3).for_each(|node| read(&mut tracker, node, &[]));
         tracker.on_all_connects_attempted();
         assert!(!tracker.is_awaiting_records());
-        detects_conflict(&mut tracker, &OLD_VOTERS[..2]);
+        tracker.announce_voters(&OLD_VOTERS.map(voter)[..2]);
         tracker.add_prefix("");
         assert!(take(&mut tracker, 0).is_none(), "nothing new");
-        detects_conflict(&mut tracker, &[(1, 1000), (4, 1000)]);
+        tracker.announce_voters(&[(1, 1000), (4, 1000)].map(voter));
         assert!((0..3).all(|node| take(&mut tracker, node).is_some()));
         assert!(!tracker.is_awaiting_records());
         tracker.add_prefix("a:");
