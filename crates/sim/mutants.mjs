@@ -560,8 +560,8 @@ export const mutants = {
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',
     [
       'acquire/remote_wait.rs',
-      'self.had_turn = self.was_notified;',
-      'let was_notified = self.was_notified; self.forget_notification(); return was_notified;',
+      'self.turn = if was_notified { Turn::Taken } else { Turn::Awaited };',
+      'self.turn = Turn::Awaited;',
     ],
   ],
   CutOffWaiterIgnored: [

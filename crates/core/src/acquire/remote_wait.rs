@@ -42,30 +42,69 @@ pub(super) struct RemoteWait {
     client: ClientId,
     /// Since when this call has wanted the keys on behalf of its process. Each enqueue request reports the time since.
     waiting_since: Instant,
+    entries: Entries,
+    position: Position,
+    turn: Turn,
+    /// How long a waiter of another process, which may be ahead of this call, has said that it needs to react.
+    rival_reaction_time: Duration,
+    /// How many times in a row the call was next but failed, because votes were split.
+    split_votes: u32,
+}
+
+/// Where and under which id a call has enqueued itself.
+#[derive(Clone, Debug, Hash)]
+struct Entries {
     /// The call is in the remote queues, or the requests that enqueue it are on their way.
     is_queued: bool,
+    /// The keys for which the call has last enqueued itself.
+    keys: KeyMask,
+    /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
+    nodes: NodeMask,
     /// The call waits on every node that can notify it, because it has been [overtaken](crate::queue::remote) or has to
     /// meet a waiter that is cut off.
     uses_all_nodes: bool,
     /// What the call's id tells other processes.
     marks: WaiterMarks,
-    /// How long a waiter of another process, which may be ahead of this call, has said that it needs to react.
-    rival_reaction_time: Duration,
-    /// The keys for which the call has last enqueued itself.
-    awaited_keys: KeyMask,
-    /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
-    queued_on: NodeMask,
-    /// How many waiters are ahead of the call, if a node has reported that since the last round or poll.
-    ahead: Option<u32>,
-    /// Since the last round, a node has reported that this call may take the key: with a notification, in its reply to
-    /// an enqueue, or by notifying the delegate that this call follows.
-    was_notified: bool,
-    /// For each of the call's keys, the nodes that have reported so. Keys without any report may be missing.
-    notified_by: Vec<NodeMask>,
-    /// The call had been notified when its last round began.
-    had_turn: bool,
-    /// How many times in a row the call was next but failed, because votes were split.
-    split_votes: u32,
+}
+
+/// What a node has reported about the call's place in the queue, since the last round or poll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Position {
+    Unknown,
+    /// No waiter is ahead, but the key is taken.
+    Head,
+    /// Other waiters are ahead.
+    Behind,
+    /// The call was the head, but could not use the permit that was free, so the others go first.
+    Skipped,
+}
+
+/// Whether the call may take the key. It goes from `Awaited` through `Offered` to `Taken`, and again after each round.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Turn {
+    /// The call has not been notified, and neither had it been when its last round began.
+    Awaited,
+    /// A node has reported that the call may take the key: with a notification, in its reply to an enqueue, or by
+    /// notifying the delegate that this call follows. `by` has those nodes for each key, and may lack the last keys.
+    Offered { by: Vec<NodeMask> },
+    /// The last round began with an offer, and has used it up.
+    Taken,
+}
+
+impl Turn {
+    /// Makes this an offer if it is none yet, and returns the nodes that have made it.
+    fn offer(&mut self) -> &mut Vec<NodeMask> {
+        if let Self::Offered { by } = self {
+            return by;
+        }
+        *self = Self::Offered { by: Vec::new() };
+        self.offer()
+    }
+
+    fn count_offers(&self, key_index: usize) -> usize {
+        let Self::Offered { by } = self else { return 0 };
+        by.get(key_index).map_or(0, |nodes| nodes.len())
+    }
 }
 
 impl RemoteWait {
@@ -73,36 +112,36 @@ impl RemoteWait {
         Self {
             client,
             waiting_since: now,
-            is_queued: false,
-            uses_all_nodes: false,
-            marks: WaiterMarks::default(),
+            entries: Entries {
+                is_queued: false,
+                keys: KeyMask::NONE,
+                nodes: NodeMask::default(),
+                uses_all_nodes: false,
+                marks: WaiterMarks::default(),
+            },
+            position: Position::Unknown,
+            turn: Turn::Awaited,
             rival_reaction_time: Duration::ZERO,
-            awaited_keys: KeyMask::NONE,
-            queued_on: NodeMask::default(),
-            ahead: None,
-            was_notified: false,
-            notified_by: Vec::new(),
-            had_turn: false,
             split_votes: 0,
         }
     }
 
     pub(super) fn is_queued(&self) -> bool {
-        self.is_queued
+        self.entries.is_queued
     }
 
     pub(super) fn was_notified(&self) -> bool {
-        self.was_notified
+        matches!(self.turn, Turn::Offered { .. })
     }
 
     /// Whether a node has reported that the call cannot have the key yet.
     pub(super) fn has_position(&self) -> bool {
-        self.ahead.is_some()
+        self.position != Position::Unknown
     }
 
     /// Whether a node has reported that no waiter is ahead of this call.
     pub(super) fn is_head(&self) -> bool {
-        self.ahead == Some(0)
+        self.position == Position::Head
     }
 
     /// Whether each of the keys has a queue whose node can notify this call's client.
@@ -113,7 +152,12 @@ impl RemoteWait {
     /// Whether a call that wakes before its next poll should only check the queue instead of beginning a round. Only
     /// the head begins a round, and only once the key should have expired.
     pub(super) fn should_only_check_queue(&self, has_key_expired: bool) -> bool {
-        self.is_queued && !self.was_notified && self.ahead.is_some_and(|ahead| ahead > 0 || !has_key_expired)
+        let cannot_have_key = match self.position {
+            Position::Unknown => false,
+            Position::Head => !has_key_expired,
+            Position::Behind | Position::Skipped => true,
+        };
+        self.entries.is_queued && !self.was_notified() && cannot_have_key
     }
 
     /// The call has reached the front of its local queues, and waits on behalf of its process from now on.
@@ -123,20 +167,19 @@ impl RemoteWait {
 
     /// Counts the call as notified, because its delegate has got the lock.
     pub(super) fn inherit_notification(&mut self) {
-        self.was_notified = true;
+        self.turn.offer();
     }
 
     pub(super) fn forget_notification(&mut self) {
-        self.was_notified = false;
-        self.notified_by.clear();
+        self.turn = Turn::Awaited;
     }
 
     /// A round begins, which uses up the notification and outdates the position. Returns whether the call was notified.
     pub(super) fn on_round_begun(&mut self) -> bool {
-        self.ahead = None;
-        self.had_turn = self.was_notified;
-        self.forget_notification();
-        self.had_turn
+        let was_notified = self.was_notified();
+        self.position = Position::Unknown;
+        self.turn = if was_notified { Turn::Taken } else { Turn::Awaited };
+        was_notified
     }
 
     /// A node has refused the call's round. If it was the call's turn, the call has been overtaken.
@@ -146,26 +189,26 @@ impl RemoteWait {
         params: &AcquireParams,
         handle: &QueueHandle,
     ) {
-        if !self.had_turn {
+        if self.turn != Turn::Taken {
             return;
         }
-        self.uses_all_nodes = true;
+        self.entries.uses_all_nodes = true;
 
         let is_cut_off = context.common.notifying_nodes(self.client).len() < context.nodes().len();
         let marks = WaiterMarks::new(is_cut_off, reaction_time(context.nodes()));
-        if marks <= self.marks {
+        if marks <= self.entries.marks {
             return;
         }
 
         // The marks are part of the call's id, so the entries under the old id must go.
-        for node in core::mem::take(&mut self.queued_on).iter() {
+        for node in core::mem::take(&mut self.entries.nodes).iter() {
             let old_id = self.waiter_id(context.common, node, context.call);
             for (_, keys) in self.list_queues(context.common, params, handle) {
                 let task = NotifyTask::notify_head(context.now(), node, keys, Some(old_id));
                 context.common.replaced_entries.push(task);
             }
         }
-        self.marks = marks;
+        self.entries.marks = marks;
     }
 
     /// Enqueues the call for the `awaited_keys` after its `round_number`th round. Returns false if the call cannot be
@@ -180,25 +223,25 @@ impl RemoteWait {
     ) -> bool {
         debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
 
-        self.awaited_keys = awaited_keys;
+        self.entries.keys = awaited_keys;
 
         let mut queues: Vec<_> = self.list_queues(context.common, params, handle).into_iter().enumerate().collect();
-        queues.retain(|(key_index, _)| self.awaited_keys.contains(*key_index));
+        queues.retain(|(key_index, _)| self.entries.keys.contains(*key_index));
 
         // A queue may have moved to a node that sends no notifications.
         if queues.iter().any(|(_, (node, _))| node.is_none()) {
-            self.is_queued = false;
+            self.entries.is_queued = false;
             return false;
         }
 
         let time_slice = context.common.local_queues.time_slice(handle);
-        self.uses_all_nodes |= time_slice.remote_waiters == RemoteWaiters::CutOff;
+        self.entries.uses_all_nodes |= time_slice.remote_waiters == RemoteWaiters::CutOff;
         self.rival_reaction_time = time_slice.remote_reaction_time;
 
         let waited = context.now().saturating_duration_since(self.waiting_since);
         for (key_index, (queue_node, keys)) in queues {
             for node in self.nodes_to_use(context.common, queue_node).iter() {
-                self.queued_on.insert(node);
+                self.entries.nodes.insert(node);
                 let waiter = self.waiter_id(context.common, node, context.call);
                 context.common.pending_enqueues.push(PendingEnqueue {
                     call: context.call,
@@ -212,7 +255,7 @@ impl RemoteWait {
                 });
             }
         }
-        self.is_queued = true;
+        self.entries.is_queued = true;
         true
     }
 
@@ -228,14 +271,14 @@ impl RemoteWait {
         // Partial grants to this call may have blocked the notified waiter, which then needs another notification.
         let may_have_grants =
             round.lock().is_some() || round.tally().votes().iter().any(|vote| !vote.granted.is_empty());
-        if core::mem::take(&mut self.is_queued) || may_have_grants {
+        if core::mem::take(&mut self.entries.is_queued) || may_have_grants {
             self.notify_heads(context, params, handle, Some(call));
         }
 
         // The call may also have entries on other nodes, because it uses them all or because the queue has moved. With
         // several keys, however, the other nodes are normally just those that have the queues of its other keys.
-        let queued_on = core::mem::take(&mut self.queued_on);
-        if !self.uses_all_nodes && params.keys.single().is_none() {
+        let queued_on = core::mem::take(&mut self.entries.nodes);
+        if !self.entries.uses_all_nodes && params.keys.single().is_none() {
             return;
         }
         for node in queued_on.iter() {
@@ -260,12 +303,12 @@ impl RemoteWait {
         call: SlotId,
         params: &AcquireParams,
     ) -> Option<(usize, WaiterId)> {
-        if !self.is_queued || !params.mode.is_exclusive() || params.hold_for_ttl {
+        if !self.entries.is_queued || !params.mode.is_exclusive() || params.hold_for_ttl {
             return None;
         }
         let node = params.keys.single().and_then(|key| context.subscribed_queue_node(self.client, key))?;
 
-        self.is_queued = false;
+        self.entries.is_queued = false;
         Some((node, self.waiter_id(context, node, call)))
     }
 
@@ -295,7 +338,7 @@ impl RemoteWait {
     /// the call again afterwards. The head learns from that reply that the key is free, and any other waiter has the
     /// nodes notify the head.
     pub(super) fn begin_poll(&mut self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
-        if self.ahead.take() != Some(0) {
+        if core::mem::replace(&mut self.position, Position::Unknown) != Position::Head {
             self.notify_heads(context, params, handle, None);
         }
     }
@@ -305,7 +348,7 @@ impl RemoteWait {
         let kind = reply.error().map(|error| error.kind);
 
         // A call that still counts as queued is enqueued again as soon as the connection is back.
-        self.is_queued &= kind == Some(NodeErrorKind::Connect);
+        self.entries.is_queued &= kind == Some(NodeErrorKind::Connect);
 
         if kind == Some(NodeErrorKind::NoPerm) {
             context.record_queue_refusal(node, self.client);
@@ -316,13 +359,12 @@ impl RemoteWait {
 
     /// A node has enqueued the call behind `ahead` other waiters, and the call cannot have the key yet.
     pub(super) fn set_position(&mut self, ahead: u32) {
-        self.ahead = Some(ahead);
+        self.position = if ahead == 0 { Position::Head } else { Position::Behind };
     }
 
-    /// Makes the call behave like a waiter behind the head, which checks the queue when it wakes instead of beginning a
-    /// round.
-    pub(super) fn treat_as_behind_head(&mut self) {
-        self.set_position(1);
+    /// The call has been notified of a permit that it cannot use.
+    pub(super) fn on_skipped(&mut self) {
+        self.position = Position::Skipped;
     }
 
     /// The reply to an enqueue request shows that the call may take the key. Returns the delay before the next round.
@@ -354,50 +396,39 @@ impl RemoteWait {
     /// on a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a head
     /// start. Half the time until an eviction is two round trips, which is enough for a waiter that reacts at all.
     fn record_turn(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
-        self.was_notified = true;
-        self.notified_by.resize(self.notified_by.len().max(key_index + 1), NodeMask::default());
-        self.notified_by[key_index].insert(node);
+        let offers = self.turn.offer();
+        offers.resize(offers.len().max(key_index + 1), NodeMask::default());
+        offers[key_index].insert(node);
 
         let needed = self.nodes_to_use(context, Some(node)).len().min(context.quorum());
-        let has_turn =
-            |key_index| self.notified_by.get(key_index).is_some_and(|nodes: &NodeMask| nodes.len() >= needed);
-        if self.awaited_keys.iter().all(has_turn) {
+        if self.entries.keys.iter().all(|key_index| self.turn.count_offers(key_index) >= needed) {
             Duration::ZERO
         } else {
             eviction_timeout(context.nodes()).max(self.rival_reaction_time) / 2
         }
     }
 
-    /// How long after the key's expiry this call wakes: in the order of the queue if its position is known, and
-    /// otherwise after a random delay.
-    pub(super) fn stagger_delay(&self, context: &mut CallContext<'_>) -> Duration {
-        match self.ahead {
-            Some(ahead) if self.is_queued => MIN_RETRY_DELAY * ahead.min(MAX_STAGGER_STEPS),
-            _ => context.random_between(Duration::ZERO, EXPIRY_JITTER),
-        }
-    }
-
-    /// When the call wakes to check the queue, if it does.
-    ///
-    /// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
-    /// regular polls, which keeps the traffic low.
-    pub(super) fn next_check(&self, now: Instant, last_round_at: Instant) -> Option<Instant> {
-        let shortest = *HEAD_CHECK_INTERVAL.start();
-        let longest = *HEAD_CHECK_INTERVAL.end();
-        match self.ahead {
-            Some(0) => Some(now + now.saturating_duration_since(last_round_at).clamp(shortest, longest)),
-            Some(1) => Some(now + longest),
-            _ => None,
+    /// How long after the key's expiry this call wakes, with `ahead` waiters before it: in the order of the queue, or
+    /// after a random delay if it has left the queue meanwhile.
+    pub(super) fn stagger_delay(&self, context: &mut CallContext<'_>, ahead: u32) -> Duration {
+        if self.entries.is_queued {
+            MIN_RETRY_DELAY * ahead.min(MAX_STAGGER_STEPS)
+        } else {
+            context.random_between(Duration::ZERO, EXPIRY_JITTER)
         }
     }
 
     /// The nodes on which the call waits for a key that has its queue on `queue_node`.
     fn nodes_to_use(&self, context: &EngineContext, queue_node: Option<usize>) -> NodeMask {
-        if self.uses_all_nodes { context.notifying_nodes(self.client) } else { queue_node.into_iter().collect() }
+        if self.entries.uses_all_nodes {
+            context.notifying_nodes(self.client)
+        } else {
+            queue_node.into_iter().collect()
+        }
     }
 
     fn waiter_id(&self, context: &EngineContext, node: usize, call: SlotId) -> WaiterId {
-        context.waiter_id(node, self.client, call).with_marks(self.marks)
+        context.waiter_id(node, self.client, call).with_marks(self.entries.marks)
     }
 
     /// One queue for each key of the call: its node, if that can notify this client, and the keys of all its permits.
@@ -411,5 +442,19 @@ impl RemoteWait {
             |key| if params.mode.is_semaphore() { context.local_queues.permit_keys(handle) } else { Keys::One(key) };
         let keys = params.keys.iter_arcs();
         keys.map(|key| (context.subscribed_queue_node(self.client, &key), permit_keys(key))).collect()
+    }
+}
+
+/// When a call with `ahead` waiters before it wakes to check the queue, if it does.
+///
+/// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
+/// regular polls, which keeps the traffic low.
+pub(super) fn next_check(ahead: u32, now: Instant, last_round_at: Instant) -> Option<Instant> {
+    let shortest = *HEAD_CHECK_INTERVAL.start();
+    let longest = *HEAD_CHECK_INTERVAL.end();
+    match ahead {
+        0 => Some(now + now.saturating_duration_since(last_round_at).clamp(shortest, longest)),
+        1 => Some(now + longest),
+        _ => None,
     }
 }

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::remote_wait::HEAD_CHECK_INTERVAL;
+use super::remote_wait::{HEAD_CHECK_INTERVAL, next_check};
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
@@ -338,7 +338,7 @@ impl Acquisition {
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if self.is_asleep() {
             self.wake_by(SleepTimer::QueueCheck, context.now() + REENQUEUE_DELAY);
-            self.remote.treat_as_behind_head();
+            self.remote.on_skipped();
         }
         NextAction::Wait(self.timer())
     }
@@ -388,7 +388,7 @@ impl Acquisition {
         // TTL as this call.
         let has_no_known_expiry = remaining == Duration::MAX;
         let remaining = if has_no_known_expiry { self.params.ttl.max(*HEAD_CHECK_INTERVAL.end()) } else { remaining };
-        let expiry = context.now() + remaining + self.remote.stagger_delay(context);
+        let expiry = context.now() + remaining + self.remote.stagger_delay(context, ahead);
         self.wake_by(SleepTimer::Expiry, expiry);
 
         if ahead == 0 && self.rounds == 0 {
@@ -401,8 +401,8 @@ impl Acquisition {
             // The head has just seen that the key is taken, so an earlier round or check would be in vain.
             *timers = timers.with(SleepTimer::Retry, None).with(SleepTimer::QueueCheck, None);
         }
-        if let Some(next_check) = self.remote.next_check(context.now(), self.round.sent_at()) {
-            self.wake_by(SleepTimer::QueueCheck, next_check);
+        if let Some(at) = next_check(ahead, context.now(), self.round.sent_at()) {
+            self.wake_by(SleepTimer::QueueCheck, at);
         }
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
