@@ -37,7 +37,7 @@
 //!   connections, as [`deadlines`] explains.
 //! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round. While
 //!   one key blocks it, [`backfill`] decides whether it keeps the others or lets later calls have them.
-//! - *Shared* calls at the head of a local queue all run their rounds at once. When one of them is refused, it becomes
+//! - *[Shared](shared)* calls at the head of a local queue all run their rounds at once. When one of them is refused, it becomes
 //!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
 //!   keeps shared holders from starving an exclusive waiter.
 //! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
@@ -53,6 +53,7 @@ mod intent;
 mod overtime;
 mod permit;
 mod remote_wait;
+mod shared;
 mod ticket;
 mod waiting;
 

@@ -1,0 +1,46 @@
+//! The part of [`Acquisition`]'s state machine for a shared call, which may leave the waiting to another call of its
+//! process, the *delegate*.
+
+use super::{Acquisition, NextAction, Phase};
+use crate::context::{CallContext, EngineContext};
+use crate::debug_log::log_call;
+
+impl Acquisition {
+    /// Makes a shared waiter a follower if a delegate already waits for the key on behalf of this process. Returns
+    /// `None` if the call has to continue by itself.
+    pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        let call = context.call;
+        let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
+        let may_follow = self.params.mode.is_shared() && can_wait;
+        if !may_follow || !context.common.local_queues.follow_delegate(call, &self.queues) {
+            return None;
+        }
+
+        log_call!(call, &self.params.keys, QueuedLocally);
+        self.variations.is_follower = true;
+        self.remote.forget_notification();
+        self.contended = true;
+        self.last_failed_round = None;
+        self.phase = Phase::QueuedLocally;
+        Some(NextAction::Wait(self.timer()))
+    }
+
+    /// A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would turn
+    /// new readers away. A blocking reader queues behind that writer, and a non-blocking one must give up.
+    pub(super) fn is_reader_behind_writer(&self, context: &EngineContext) -> bool {
+        self.params.mode.is_shared()
+            && !self.is_blocking()
+            && context.local_queues.has_writer_behind_readers(&self.queues)
+    }
+
+    /// Returns whether the call skips the remote queue. A follower that starts without having become the delegate does so
+    /// because the delegate has got the lock, after waiting in the remote queue on its behalf.
+    pub(super) fn stop_following(&mut self, context: &CallContext<'_>) -> bool {
+        let was_follower = core::mem::take(&mut self.variations.is_follower);
+        let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(context.call, &self.queues);
+        if skips_remote_queue {
+            self.remote.inherit_notification();
+        }
+        skips_remote_queue
+    }
+}
