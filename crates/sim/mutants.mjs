@@ -502,7 +502,11 @@ export const mutants = {
   ],
   JumpsQueue: [
     'A process that has released a lock requests it again at once, although another waiter was notified.',
-    ['acquire/mod.rs', 'self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds()', 'false'],
+    [
+      'acquire/mod.rs',
+      'time_slice.remote_waiters != RemoteWaiters::None && context.common.is_ready_for_rounds()',
+      'false',
+    ],
   ],
   RenewsBeyondMaxHold: [
     'Renewals ignore maxHold.',

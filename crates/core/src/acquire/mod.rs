@@ -298,66 +298,65 @@ impl Acquisition {
         self.last_failed_round.as_ref().map(|round| &round.tally)
     }
 
-    /// Starts a call that no other call of this process is ahead of. It heads for its first round, unless other
-    /// processes should go first.
+    /// Starts a call that no other call of this process is ahead of. It heads for its first round, unless others should
+    /// go first.
     pub(crate) fn start(&mut self, context: &mut CallContext<'_>) -> NextAction {
         debug_assert!(self.is_queued_locally(), "an acquisition starts from its local queue");
-        let call = context.call;
 
-        self.discount_reclaim_period(context.common);
+        self.on_head_of_local_queue(context.common);
+        if is_due(self.effective_deadline(), context.now()) {
+            return self.fail(context.common);
+        }
+
+        self.start_shared(context)
+            .or_else(|| self.let_other_processes_go_first(context))
+            .unwrap_or_else(|| self.await_connections(context))
+    }
+
+    /// From now on, the call waits on behalf of its process.
+    fn on_head_of_local_queue(&mut self, context: &EngineContext) {
+        self.discount_reclaim_period(context);
         if !self.acceptance.has_missed_grant && !self.variations.is_follower {
             self.remote.begin_waiting(context.now());
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
             // If the call gives up before its first round, it reports what an earlier waiter has found.
-            self.last_failed_round = context.common.local_queues.failed_round(&self.queues, context.now()).cloned();
+            self.last_failed_round = context.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
+    }
 
-        if is_due(self.effective_deadline(), context.now()) {
-            return self.fail(context.common);
-        }
-        if let Some(next) = self.follow_delegate(context) {
-            return next;
-        }
-
-        if self.is_reader_behind_writer(context.common) {
-            self.contended = true;
-            return NextAction::GiveUp;
-        }
-        let skips_remote_queue = self.stop_following(context);
+    /// Puts the call to sleep if other processes are known to be waiting. Returns `None` if it may go ahead.
+    fn let_other_processes_go_first(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        let wait_end = self.deadlines.wait_end()?;
 
         let mut time_slice = context.common.local_queues.time_slice(&self.queues);
-        if time_slice.owes_yield && self.is_blocking() {
+        if time_slice.owes_yield {
             context.common.local_queues.begin_yielding(&self.queues, context.now());
             time_slice.begin_yielding(context.now());
         }
 
-        // Queue up behind the other processes that are known to be waiting.
-        let has_remote_waiters = time_slice.remote_waiters != RemoteWaiters::None;
-        let must_enqueue = self.is_blocking() && has_remote_waiters && context.common.is_ready_for_rounds();
-        if must_enqueue && !skips_remote_queue && self.enqueue_remote(context) {
-            context.common.local_queues.offer_delegate(call, &self.queues);
-            let next = self.sleep(context);
-            self.log_sleep(context);
-            return next;
+        let has_waited_remotely = self.stop_following(context);
+        let must_enqueue = time_slice.remote_waiters != RemoteWaiters::None && context.common.is_ready_for_rounds();
+        if must_enqueue && !has_waited_remotely && self.enqueue_remote(context) {
+            context.common.local_queues.offer_delegate(context.call, &self.queues);
+            return Some(self.sleep_and_log(context));
         }
 
         // Leave the key free for processes that poll, if the call has the time.
-        if let Some(wait_end) = self.deadlines.wait_end()
-            && let Some(yield_until) = time_slice.yield_until
-            && context.now() < yield_until
-            && yield_until < wait_end
-        {
-            log_call!(call, &self.params.keys, Yields(yield_until.saturating_duration_since(context.now())));
-            self.phase = Phase::Sleeping(SleepTimers::default().with(SleepTimer::Yield, Some(yield_until)));
-            return NextAction::Wait(self.timer());
-        }
+        let yield_until = time_slice.yield_until.filter(|until| context.now() < *until && *until < wait_end)?;
+        log_call!(context.call, &self.params.keys, Yields(yield_until.saturating_duration_since(context.now())));
+        self.phase = Phase::Sleeping(SleepTimers::default().with(SleepTimer::Yield, Some(yield_until)));
+        Some(NextAction::Wait(self.timer()))
+    }
 
+    /// Heads for the first round, which usually finds the nodes connected.
+    fn await_connections(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let deadline = (context.now() + context.config().connect_timeout).min(self.deadlines.connection_wait_end());
         self.phase = Phase::AwaitingConnection { deadline };
+
         let next = self.proceed_if_connected(context);
         if self.is_awaiting_connection() {
-            log_call!(call, &self.params.keys, AwaitsNodes);
+            log_call!(context.call, &self.params.keys, AwaitsNodes);
         }
         next
     }
@@ -608,6 +607,20 @@ impl Acquisition {
 
     /// Releases whatever the round was granted, and decides whether the call waits for another round or fails.
     fn fail_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.undo_round(context);
+
+        // In these two cases, the round does not count as the call's own failure.
+        if let Some(next) = self.await_reconnect(context).or_else(|| self.wait_behind_delegate(context)) {
+            return next;
+        }
+
+        self.read_holders(context);
+        self.record_failed_round(context.common);
+        if self.may_retry(context.common) { self.await_next_round(context) } else { self.end_last_round(context) }
+    }
+
+    /// Gives back what a failed round has taken, on the nodes and in this process, and notes whether it has met a rival.
+    fn undo_round(&mut self, context: &mut CallContext<'_>) {
         let call = context.call;
         let votes = || failure::report_votes(self.round.tally(), context.now());
         log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
@@ -616,53 +629,41 @@ impl Acquisition {
             self.keep_earlier_keys(context, &mut lock);
             context.common.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
         }
-        let was_refused = self.round.tally().has_refusal();
-        self.contended |= was_refused;
-        if was_refused {
+        if self.was_refused() {
+            self.contended = true;
             self.remote.on_round_refused(context, &self.params, &self.queues);
         }
         if self.params.mode.is_semaphore() {
             context.common.local_queues.unreserve_permit(call, &self.queues);
         }
+    }
 
-        let reconnect_deadline =
-            context.common.reconnect_deadline().map(|at| at.min(self.deadlines.connection_wait_end()));
-        if let Some(deadline) = reconnect_deadline
-            && context.now() < deadline
-            && !is_due(self.deadlines.overall(), context.now())
-        {
-            log_call!(call, &self.params.keys, AwaitsNodes);
-            self.give_back_keys(context.common);
-            return self.await_reconnect(deadline);
-        }
+    /// Whether a node has refused the last round.
+    fn was_refused(&self) -> bool {
+        self.round.tally().has_refusal()
+    }
 
-        if was_refused && self.may_retry(context.common) {
-            context.common.local_queues.offer_delegate(call, &self.queues);
-            if let Some(next) = self.follow_delegate(context) {
-                return next;
-            }
-        }
-
-        self.read_holders(context);
-        self.record_failed_round(context.common);
-
-        if self.may_retry(context.common) {
-            let next = self.sleep(context);
-            // A call that is no longer eligible stays out of the remote queue: another call of this process has got
-            // the lock meanwhile, and may hand it over.
-            if was_refused && context.common.local_queues.is_eligible(call, &self.queues) {
-                self.await_notification(context)
-            } else {
-                self.log_sleep(context);
-                next
-            }
-        } else if was_refused {
-            let deadline = context.now() + context.config().round_timeout(self.params.ttl);
-            self.phase = Phase::ReadingHolders { deadline };
-            NextAction::Wait(Some(deadline))
+    /// Sleeps after a failed round: in the remote queue if the key is taken, and otherwise until the next poll.
+    fn await_next_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        // A call that is no longer eligible stays out of the remote queue: another call of this process has got the
+        // lock meanwhile, and may hand it over.
+        if self.was_refused() && context.common.local_queues.is_eligible(context.call, &self.queues) {
+            self.sleep(context);
+            self.await_notification(context)
         } else {
-            self.fail(context.common)
+            self.sleep_and_log(context)
         }
+    }
+
+    /// Fails the call. If it was refused, it first waits for the holders, so that the error can name them.
+    fn end_last_round(&mut self, context: &CallContext<'_>) -> NextAction {
+        if !self.was_refused() {
+            return self.fail(context.common);
+        }
+
+        let deadline = context.now() + context.config().round_timeout(self.params.ttl);
+        self.phase = Phase::ReadingHolders { deadline };
+        NextAction::Wait(Some(deadline))
     }
 
     /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
@@ -673,11 +674,18 @@ impl Acquisition {
     }
 
     /// Waits for connections that a quorum needs and that are being restored. Afterwards even a non-blocking call gets
-    /// another round.
-    fn await_reconnect(&mut self, deadline: Instant) -> NextAction {
+    /// another round. Returns `None` if there are no such connections, or the call has no time for them.
+    fn await_reconnect(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        let deadline = context.common.reconnect_deadline()?.min(self.deadlines.connection_wait_end());
+        if context.now() >= deadline || is_due(self.deadlines.overall(), context.now()) {
+            return None;
+        }
+
+        log_call!(context.call, &self.params.keys, AwaitsNodes);
+        self.give_back_keys(context.common);
         self.deadlines.allow_another_round();
         self.phase = Phase::AwaitingConnection { deadline };
-        NextAction::Wait(Some(deadline))
+        Some(NextAction::Wait(Some(deadline)))
     }
 
     /// After a failed round, reads from the nodes who holds the keys.

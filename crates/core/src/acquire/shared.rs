@@ -6,6 +6,25 @@ use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 
 impl Acquisition {
+    /// Returns `None` unless the call is a shared one that has to stay behind another call of its process.
+    pub(super) fn start_shared(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        if self.is_reader_behind_writer(context.common) {
+            self.contended = true;
+            return Some(NextAction::GiveUp);
+        }
+        self.follow_delegate(context)
+    }
+
+    /// After a refusal, the first shared call becomes the delegate and the others follow it. Returns `None` if the call
+    /// has to continue by itself.
+    pub(super) fn wait_behind_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+        if !self.was_refused() || !self.may_retry(context.common) {
+            return None;
+        }
+        context.common.local_queues.offer_delegate(context.call, &self.queues);
+        self.follow_delegate(context)
+    }
+
     /// Makes a shared waiter a follower if a delegate already waits for the key on behalf of this process. Returns
     /// `None` if the call has to continue by itself.
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
@@ -27,7 +46,7 @@ impl Acquisition {
 
     /// A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would turn
     /// new readers away. A blocking reader queues behind that writer, and a non-blocking one must give up.
-    pub(super) fn is_reader_behind_writer(&self, context: &EngineContext) -> bool {
+    fn is_reader_behind_writer(&self, context: &EngineContext) -> bool {
         self.params.mode.is_shared()
             && !self.is_blocking()
             && context.local_queues.has_writer_behind_readers(&self.queues)

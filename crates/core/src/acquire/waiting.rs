@@ -228,7 +228,13 @@ impl Acquisition {
         NextAction::Wait(self.timer())
     }
 
-    pub(super) fn log_sleep(&self, context: &CallContext<'_>) {
+    pub(super) fn sleep_and_log(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        let next = self.sleep(context);
+        self.log_sleep(context);
+        next
+    }
+
+    fn log_sleep(&self, context: &CallContext<'_>) {
         let limit = || self.timer().map_or(Duration::MAX, |at| at.saturating_duration_since(context.now()));
         log_call!(context.call, &self.params.keys, Sleeps { limit: limit(), is_queued: self.is_queued_remotely() });
     }
@@ -322,9 +328,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
         if self.enqueue_remote(context) {
-            let next = self.sleep(context);
-            self.log_sleep(context);
-            return next;
+            return self.sleep_and_log(context);
         }
 
         let next_poll = self.next_poll(context);
