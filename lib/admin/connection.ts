@@ -25,10 +25,6 @@ export interface AdminNode extends AdminConnection {
   readonly name: string
   readonly db: number | undefined
   readonly hasHashTag: boolean
-  readonly hasSentinels: boolean
-  readonly hasNatMap: boolean
-  /** Whether it is one shard of the node that the user has named. Its `name` is then the address of its primary. */
-  readonly isShard: boolean
   /** Opens another connection to the node. */
   connect(): Promise<NativeAdmin>
   /** Tries out a lock under the key prefix, as a client would. */
@@ -65,9 +61,6 @@ export async function connectNode(
     name,
     db: config.db,
     hasHashTag: config.hashTag !== undefined,
-    hasSentinels: config.sentinels !== undefined,
-    hasNatMap: Object.keys(config.natMap ?? {}).length > 0,
-    isShard: false,
     connect: async () => connectAdmin(await addCredentials(), ADMIN_CLIENT_NAME, timeoutMs),
     check: async (prefix) => checkNode(await addCredentials(), ADMIN_CLIENT_NAME, prefix, timeoutMs),
   }

@@ -78,7 +78,7 @@ async function connectShards(
     const shards = await readShards(server, config.host ?? server.name)
     return await Promise.all(
       shards.map(async ({ id, name, tags }) => {
-        const node: AdminNode = { ...(await connectToOwner(tags[0])), name, isShard: id !== undefined }
+        const node: AdminNode = { ...(await connectToOwner(tags[0])), name }
         if (node.error !== undefined && id !== undefined) await explainFailedShard(node, id, server)
         return { nodes: [node], prefixes: toPrefixes(tags) }
       }),

@@ -1,27 +1,21 @@
-// `quorlock doctor`: reports whether locks can be granted, which nodes are unhealthy, and which processes do not
+// `quorlock doctor`: takes a test lock on each node, and reports which nodes are unhealthy and which processes do not
 // exclude each other.
 //
 // The steps are in `doctor/`. `examine.ts` collects facts from each node, `diagnose.ts` derives the node's state from
-// them, `warnings.ts` looks for risks that do not stop locking, and `report.ts` formats the result, with the advice of
-// `hints.ts`.
+// them, `warnings.ts` looks for risks that do not stop locking, and `report.ts` formats the result.
 
 import type { Place } from '../admin/keyspace'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
-import { type Diagnosis, diagnoseNodes, inferRules, type Rules } from './doctor/diagnose'
+import { type DiagnosedNode, diagnoseNodes, hasEnoughVoters, inferRules, type Rules } from './doctor/diagnose'
 import { type ExaminedNode, examineNode } from './doctor/examine'
 import { formatReport, type Report, toJson } from './doctor/report'
-import {
-  findEvictionNotes,
-  findMembershipWarnings,
-  findNodeWarnings,
-  findOtherUsers,
-  findSlotWarnings,
-} from './doctor/warnings'
+import { findEvictionNotes, findMembershipWarnings, findNodeWarnings, findOtherUsers } from './doctor/warnings'
 import { type Membership, readMemberships } from './membership'
 import { connectNodes } from './nodes'
 import { print } from './print'
 
-interface PlaceDiagnosis extends Diagnosis {
+interface PlaceDiagnosis {
+  nodes: DiagnosedNode[]
   rules: Rules
   membershipsInUse: Membership[]
 }
@@ -43,7 +37,8 @@ async function run(options: CommonOptions & JsonOption): Promise<ExitCode> {
   const diagnoses = await Promise.all(places.map((place) => diagnosePlace(place, readsAllPrefixes)))
 
   // Some locks are granted as long as one shard grants them.
-  const { rules, forecast } = diagnoses.reduce((a, b) => (b.forecast.longestTtl > a.forecast.longestTtl ? b : a))
+  const granting = diagnoses.find(({ nodes, rules }) => hasEnoughVoters(nodes, rules))
+  const { rules } = granting ?? (diagnoses[0] as PlaceDiagnosis) // there is always at least one place
   const nodes = diagnoses.flatMap((diagnosis) => diagnosis.nodes)
   const memberships = diagnoses.flatMap(({ membershipsInUse }) => membershipsInUse)
   const membershipWarnings = diagnoses.flatMap((place) => findMembershipWarnings(place.membershipsInUse, place.nodes))
@@ -52,10 +47,9 @@ async function run(options: CommonOptions & JsonOption): Promise<ExitCode> {
     sharded,
     rules,
     nodes,
-    forecast,
+    grantsLocks: granting !== undefined,
     warnings: [
-      ...findNodeWarnings(nodes, rules),
-      ...findSlotWarnings(nodes),
+      ...findNodeWarnings(nodes),
       // All partitions have the same processes, and thus the same warnings about them.
       ...new Map(membershipWarnings.map((warning) => [warning.text, warning])).values(),
     ],
@@ -76,11 +70,11 @@ async function diagnosePlace({ nodes, prefixes }: Place, readsAllPrefixes: boole
   const membershipsInUse = memberships.filter(({ isInUse }) => isInUse)
 
   const rules = inferRules(examined.length, memberships)
-  return { ...diagnoseNodes(examined, rules, memberships), rules, membershipsInUse }
+  return { nodes: diagnoseNodes(examined, rules, memberships), rules, membershipsInUse }
 }
 
-function getExitCode({ nodes, forecast, warnings }: Report): ExitCode {
-  if (forecast.longestTtl === 0) return 2
+function getExitCode({ nodes, grantsLocks, warnings }: Report): ExitCode {
+  if (!grantsLocks) return 2
   if (nodes.some(({ state }) => state !== 'up') || warnings.length > 0) return 1
   return 0
 }

@@ -10,8 +10,7 @@ pub struct NodeFailure {
     pub code: String,
     pub message: String,
     #[napi(ts_type = "'unresolved' | 'refused' | 'notAccepted' | 'notAllowed' | 'silent' | 'closed' \
-        | 'expectsTls' | 'expectsPlaintext' | 'untrustedCertificate' | 'expiredCertificate' | 'protectedMode' \
-        | 'tooManyClients' | 'keyDenied' | 'loading' | 'busy' | 'diskFull' | 'snapshotFailed' | 'sharded'")]
+        | 'tooManyClients' | 'keyDenied' | 'sharded'")]
     pub symptom: Option<String>,
     #[napi(ts_type = "'server' | 'sentinel' | 'announcedAddress'")]
     pub origin: String,
@@ -39,17 +38,8 @@ fn symptom_name(symptom: Symptom) -> &'static str {
         Symptom::NotAllowed => "notAllowed",
         Symptom::Silent => "silent",
         Symptom::Closed => "closed",
-        Symptom::ExpectsTls => "expectsTls",
-        Symptom::ExpectsPlaintext => "expectsPlaintext",
-        Symptom::UntrustedCertificate => "untrustedCertificate",
-        Symptom::ExpiredCertificate => "expiredCertificate",
-        Symptom::ProtectedMode => "protectedMode",
         Symptom::TooManyClients => "tooManyClients",
         Symptom::KeyDenied => "keyDenied",
-        Symptom::Loading => "loading",
-        Symptom::Busy => "busy",
-        Symptom::DiskFull => "diskFull",
-        Symptom::SnapshotFailed => "snapshotFailed",
         Symptom::Sharded => "sharded",
     }
 }

@@ -63,7 +63,7 @@ describe('a process of another version', SIDE_BY_SIDE, () => {
     await waitFor(() => warnings.some((message) => /a newer version of quorlock/.test(message)))
     const doctor = await quorlock(cluster.urls, 'doctor', '--prefix', keyPrefix)
     assert.equal(doctor.code, 2)
-    assert.match(doctor.stdout, /^NO LOCKS from here: [\s\S]*newer version of quorlock[\s\S]*^Do +update quorlock/m)
+    assert.match(doctor.stdout, /^NO LOCKS from here: [\s\S]*newer version of quorlock/)
     await cluster.all('DEL', `${keyPrefix}:quorlock:newer-than:1`)
     const next = await connectAllNodes(t, cluster.urls, { keyPrefix, maxHold: 600_002 })
     assert.equal(await (await next.acquire('job', 5000)).release(), 'released')

@@ -132,7 +132,7 @@ test('the command line and listLocks() on a sharded cluster', async (t) => {
     const doctor = await run('doctor')
     assert.equal(doctor.code, 1, doctor.stdout)
     assert.match(doctor.stdout, /^Locks are granted by 2 of 3 shards\./)
-    assert.match(doctor.stdout, new RegExp(`bring ${address} back[^]*\n${address} +DOWN`))
+    assert.match(doctor.stdout, new RegExp(`\n${address} +DOWN`))
 
     const list = await run('list', 'order:*')
     assert.equal(list.code, 2, list.stdout)
@@ -191,27 +191,4 @@ test('--sharded is refused for anything but one Redis Cluster, and together with
     assert.equal(code, 64, stderr)
     assert.match(stderr, message)
   }
-})
-
-test('doctor warns once about slots with more than 20,000 keys, unless the ACL denies counting them', async (t) => {
-  const server = await startOneShard(t)
-  const fill = (tag, count) =>
-    server.command('EVAL', "for i = 1, ARGV[1] do redis.call('SET', KEYS[1] .. i, '') end", 1, `{${tag}}:`, count)
-  const readWarnings = async (...words) =>
-    (await runForJson([server.url], 'doctor', ...words)).warnings.filter(({ text }) => text.includes(' slot '))
-
-  await fill('locks', 19_000)
-  assert.deepEqual(await readWarnings('--prefix', '{locks}:'), [])
-  await fill('locks', 21_000)
-  const [warning] = await readWarnings('--prefix', '{locks}:')
-  assert.match(warning.text, /^has 21\d{3} keys in slot 1236, .* Fences count too.*--cluster-pipeline 1000/)
-  assert.deepEqual(await readWarnings('--sharded'), [])
-
-  for (const tag of PARTITION_TAGS.slice(-2)) await fill(tag, 21_000)
-  const warnings = await readWarnings('--sharded')
-  assert.equal(warnings.length, 1)
-  assert.match(warnings[0].text, /in 1 other slot\./)
-
-  await server.command('ACL', 'SETUSER', 'default', '-@all', '+@all', '-cluster', '+cluster|slots', '+cluster|info')
-  assert.deepEqual(await readWarnings('--sharded'), [])
 })

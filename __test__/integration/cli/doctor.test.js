@@ -6,7 +6,7 @@
 // redis/docker-library-redis#319, multica-ai/multica#4627, monitoring-plugins/monitoring-plugins#2258
 
 const assert = require('node:assert/strict')
-const { existsSync, mkdirSync, readFileSync, symlinkSync } = require('node:fs')
+const { readFileSync } = require('node:fs')
 const { join } = require('node:path')
 const { after, before, describe, test } = require('node:test')
 const { startCluster } = require('../../faults/fault')
@@ -35,7 +35,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
   })
   after(() => files?.remove())
 
-  test('doctor warns that locks would not survive another failure when one of three nodes is down', async (t) => {
+  test('doctor exits with 1, and prints the error, when one of three nodes is down', async (t) => {
     const { urls, servers } = await startCluster(t)
     await servers[0].stop()
     const { code, stdout } = await quorlock(urls, 'doctor')
@@ -44,29 +44,24 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
       stdout,
       /^Locks are granted by 2 of 3 nodes, and the quorum is 2\.\n.* CONNECT connect to .*: Connection\s+refused/m,
     )
-    assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
   })
 
-  test('doctor reports that no locks are granted, and advises raising maxmemory, when the servers are out of memory', async (t) => {
+  test('doctor reports that no locks are granted when the servers are out of memory', async (t) => {
     const { urls, servers } = await startCluster(t)
     for (const server of servers) await server.command('CONFIG', 'SET', 'maxmemory', '1')
     const { code, stdout } = await quorlock(urls, 'doctor')
     assert.equal(code, 2, stdout)
-    assert.match(stdout, /^NO LOCKS: 0 of 3[\s\S]*refuses locks: OOM[\s\S]*\nDo +raise maxmemory, [\s\S]*REFUSING/)
+    assert.match(stdout, /^NO LOCKS from here: 0 of 3[\s\S]*refuses locks: OOM[\s\S]*REFUSING/)
     for (const server of servers) await server.command('CONFIG', 'SET', 'maxmemory', '100mb')
     assert.equal((await runForJson(urls, 'doctor')).code, 0)
   })
 
-  test('doctor advises fixing maxclients or the password, not restarting, when servers refuse connections for those reasons', async (t) => {
+  test('doctor reports servers as refusing, and not as down, when they have too many clients or another password', async (t) => {
     const { urls, servers } = await startCluster(t)
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'maxclients', 1)))
     const full = await quorlock(urls, 'doctor')
-    assert.match(full.stdout, /^NO LOCKS from here: /, 'services may have connected earlier')
-    // redis-cli needs a connection, too.
-    assert.match(
-      full.stdout,
-      /\nDo +close some connections, then raise maxclients\.\nThen +change the configuration files, too,.*\nDon't restart /,
-    )
+    assert.match(full.stdout, /^NO LOCKS from here: [\s\S]*max\s+number\s+of\s+clients/)
+    assert.equal(full.stdout.match(/ REFUSING /g)?.length, 3, full.stdout)
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'maxclients', 100)))
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'requirepass', 'new')))
     const { code, stdout } = await quorlock(
@@ -74,8 +69,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
       'doctor',
     )
     assert.equal(code, 2, stdout)
-    assert.match(stdout, /^NO LOCKS with these credentials: /)
-    assert.match(stdout, /\nDo +use credentials that work on .*\.\nDon't restart servers /)
+    assert.match(stdout, /^NO LOCKS from here: [\s\S]* AUTH /)
     assert.equal(stdout.match(/ REFUSING /g)?.length, 3, stdout)
   })
 
@@ -83,116 +77,66 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const { urls, servers, ports } = await startCluster(t)
     await servers[1].command('CONFIG', 'SET', 'requirepass', 'new')
     const { stdout } = await quorlock(urls, 'doctor')
-    assert.ok(stdout.includes(`\nDo    use credentials that work on 127.0.0.1:${ports[1]}.`), stdout)
+    assert.ok(stdout.includes(`\n  127.0.0.1:${ports[1]}  AUTH `), stdout)
     // A name may lead to the server of somebody else.
     const named = await quorlock([`redis://localhost:${ports[1]}`], 'doctor')
-    assert.match(named.stdout, / AUTH 127\.0\.0\.1:\d+: NOAUTH [\s\S]*\nDo +use credentials that work on localhost:/)
+    assert.match(named.stdout, / AUTH 127\.0\.0\.1:\d+: NOAUTH /)
   })
 
-  test('doctor advises granting permissions when an ACL forbids a command that locks need', async (t) => {
+  test('doctor exits with 2 when an ACL forbids a command that locks need', async (t) => {
     const { urls, servers } = await startCluster(t)
     for (const server of servers.slice(1)) await server.command('ACL', 'SETUSER', 'default', '-eval')
     const { code, stdout } = await quorlock(urls, 'doctor')
     assert.equal(code, 2, stdout)
     // Without a quorum, nothing shows that the remaining server is new, so it is quarantined.
-    assert.match(
-      stdout,
-      /^NO LOCKS with these credentials: 0 of 3 [\s\S]* NOPERM [\s\S]*\nDo +grant the permissions in quorlock\/SECURITY\.md/,
-    )
+    assert.match(stdout, /^NO LOCKS from here: 0 of 3 [\s\S]* NOPERM /)
   })
 
-  test('running the Redis command that doctor suggests restores locking on a server that cannot save its data or is a replica', async (t) => {
-    const { urls, servers, ports } = await startCluster(t, 2)
-    const [server] = servers
-    const followAdvice = async (advice, ...command) => {
-      const { code, stdout } = await quorlock(urls, 'doctor')
-      assert.equal(code, 2, stdout)
-      assert.match(stdout, advice)
-      assert.ok(stdout.replaceAll(/\s+/g, ' ').includes(command.join(' ')), stdout)
-      await server.command(...command)
-      const after = await runForJson(urls, 'doctor')
-      assert.ok(after.nodes.every(({ state }) => state === 'up'))
-      return textsOf(after.warnings)
-    }
-    await server.failSnapshot()
-    const left = await followAdvice(/ MISCONF /, 'CONFIG', 'SET', 'stop-writes-on-bgsave-error', 'no')
-    assert.match(left, /^cannot save its data, and would lose it in a restart/, 'locks hide this from now on')
-    await server.healSnapshot()
-    // A server stops answering while it waits for a busy disk. So it must neither flush its file nor load a snapshot.
-    await server.command('CONFIG', 'SET', 'appendfsync', 'no')
-    await servers[1].command('CONFIG', 'SET', 'repl-diskless-sync', 'yes')
-    await servers[1].command('CONFIG', 'SET', 'repl-diskless-sync-delay', 3600)
-    await server.command('CONFIG', 'SET', 'appendonly', 'yes')
-    await waitFor(async () => /aof_rewrite_in_progress:0/.test(await server.command('INFO', 'persistence')))
-    await server.failSnapshot()
-    assert.equal(textsOf((await runForJson(urls, 'doctor')).warnings), '', 'it saves each command')
-    await server.command('REPLICAOF', '127.0.0.1', ports[1])
-    await followAdvice(/ is a replica of 127\.0\.0\.1:\d+: /, 'REPLICAOF', 'NO', 'ONE')
-  })
-
-  const hasFull = existsSync('/dev/full') && !isBeforeRedis7()
-  test('doctor advises freeing disk space when the disk of a server is full', { skip: !hasFull }, async (t) => {
-    const { urls, servers } = await startCluster(t, 1)
-    const folder = join(servers[0].dir, 'appendonlydir')
-    mkdirSync(folder)
-    symlinkSync('/dev/full', join(folder, 'temp-appendonly.aof.incr'))
-    await servers[0].command('CONFIG', 'SET', 'appendonly', 'yes')
-    const write = () => servers[0].command('SET', 'key', 'value')
-    await waitFor(() =>
-      write().then(
-        () => false,
-        ({ message }) => message.includes('No space left'),
-      ),
-    )
-    const { stdout } = await quorlock(urls, 'doctor')
-    assert.match(stdout, /\nDo +free disk space on 127\.0\.0\.1:\d+\.\n/)
-  })
-
-  test('doctor advises SCRIPT KILL, and does not blame permissions, when a script blocks the server', async (t) => {
-    const { urls, servers } = await startCluster(t, 1)
-    await servers[0].command('CONFIG', 'SET', 'lua-time-limit', 1)
-    const client = await RespClient.connect({ path: servers[0].socket })
+  test("doctor prints the server's error when it cannot save its data, or when a script blocks it", async (t) => {
+    const { urls, servers } = await startCluster(t, 2)
+    await servers[0].failSnapshot()
+    await servers[1].command('CONFIG', 'SET', 'lua-time-limit', 1)
+    const client = await RespClient.connect({ path: servers[1].socket })
     t.after(() => client.close())
     const script = client.command('EVAL', 'while true do end', 0).catch(({ message }) => message)
     await waitFor(() =>
-      servers[0].command('GET', 'key').then(
+      servers[1].command('GET', 'key').then(
         () => false,
         ({ message }) => message.startsWith('BUSY'),
       ),
     )
-    const { stdout } = await quorlock(urls, 'doctor')
-    assert.match(stdout, /^NO LOCKS: 0 of 1 nodes can vote, and the quorum is 1\.\n[\s\S]*SCRIPT\s+KILL/)
-    assert.doesNotMatch(stdout, /INFO|Don't restart/, 'a script that has written can only be ended with its server')
-    await servers[0].command('SCRIPT', 'KILL')
+    const { code, nodes } = await runForJson(urls, 'doctor')
+    assert.equal(code, 2)
+    assert.match(nodes[0].problem, /MISCONF /)
+    assert.match(nodes[1].problem, /SCRIPT KILL/)
+    await servers[0].healSnapshot()
+    await servers[1].command('SCRIPT', 'KILL')
     assert.match(await script, /killed/i)
   })
 
-  test('doctor advises listing only primaries when the only node is a replica', async (t) => {
+  test('doctor names the primary of a node that is a replica', async (t) => {
     const { urls, servers, ports } = await startCluster(t, 2)
     await servers[0].command('REPLICAOF', '127.0.0.1', ports[1])
     const { stdout } = await quorlock([urls[0]], 'doctor')
     assert.ok(stdout.includes(`is a replica of 127.0.0.1:${ports[1]}: `), stdout)
-    assert.match(stdout, /\nDo +list only primaries in nodes\.\n/)
+    assert.match(stdout, / REPLICA /)
   })
 
   test('doctor says that the problem may be local to its own machine when it can reach no server', async () => {
     const { code, stdout } = await quorlock(['redis://127.0.0.1:1', 'redis://127.0.0.1:2'], 'doctor')
     assert.equal(code, 2)
     assert.match(stdout, /^NO LOCKS from here: /)
-    assert.match(stdout, /\nDo +bring .* back if your services cannot connect either\.\n/)
+    assert.match(stdout, / DOWN /)
   })
 
-  test("doctor reports the client's warning about an eviction policy as a note, with advice", async (t) => {
+  test("doctor reports the client's warning about an eviction policy as a note", async (t) => {
     const { urls, servers } = await startCluster(t, 1)
     const [server] = servers
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'volatile-lru')
     await server.command('CONFIG', 'SET', 'maxmemory', '1gb')
     const { code, warnings, notes } = await runForJson(urls, 'doctor')
     assert.deepEqual([code, warnings], [0, []])
-    assert.match(
-      textsOf(notes),
-      /^the server evicts keys when it is full \(maxmemory-policy volatile-lru\).* noeviction/,
-    )
+    assert.match(textsOf(notes), /^the server evicts keys when it is full \(maxmemory-policy volatile-lru\)/)
 
     await server.command('CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
     assert.deepEqual((await runForJson(urls, 'doctor')).notes, [])
@@ -228,55 +172,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const nodes = [...urls, urls[0].replace('127.0.0.1', 'localhost')]
     const { code, stdout } = await quorlock(nodes, 'doctor')
     assert.equal(code, 1, stdout)
-    assert.match(
-      stdout,
-      /^Locks are granted by 2 of 3 nodes[\s\S]* is the same server as node 1[\s\S]*\nDo +list each server only once /,
-    )
-    assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
-  })
-
-  test('doctor advises waiting while a server is loading its data', async (t) => {
-    const server = await RedisServer.start({ args: ['--rdbcompression', 'no'] })
-    t.after(() => server.stop())
-    await server.command('EVAL', "for i = 1, 2400 do redis.call('SET', 'k' .. i, string.rep('x', 1100)) end", 0)
-    await server.command('SAVE')
-    await server.kill()
-    // Loading now takes two minutes, and the server answers after each key.
-    const args = ['--key-load-delay', 50_000, '--loading-process-events-interval-bytes', 1024]
-    await server.launch({ loading: true, args })
-    const { stdout } = await quorlock([server.url], 'doctor')
-    await server.command('CONFIG', 'SET', 'key-load-delay', 0).catch(() => {})
-    assert.match(stdout, /^NO LOCKS: [\s\S]*\nDo +wait until the data is loaded\.\nDon't restart /)
-    assert.doesNotMatch(stdout, /nodeTimeout/)
-  })
-
-  test('doctor names a slow command that blocked a server in the last minute, even if the server responds now', async (t) => {
-    const { urls, servers } = await startCluster(t, 1)
-    await servers[0].command('DEBUG', 'SLEEP', 4)
-    const { code, stdout } = await quorlock(urls, 'doctor')
-    assert.equal(code, 1, stdout)
-    assert.match(stdout, /was blocked for .* of the last minute, longest by DEBUG\./)
-  })
-
-  test('doctor warns about a server that is older than Redis 6.2', async (t) => {
-    const { ports } = await startCluster(t, 1)
-    const proxy = await TcpProxy.start(ports[0])
-    t.after(() => proxy.stop())
-    const older = (chunk) => chunk.toString('latin1').replace(/(redis_version:)\d/, '$15')
-    proxy.toClient.corrupt((chunk) => Buffer.from(older(chunk), 'latin1'))
-    const { code, warnings } = await runForJson([proxy.url], 'doctor')
-    assert.equal(code, 1)
-    assert.match(textsOf(warnings), /^is Redis 5\.\S+\. Locks need 6\.2 or later/m)
-  })
-
-  test('doctor warns about a server that replies more slowly than the default nodeTimeout', async (t) => {
-    const { ports } = await startCluster(t, 1)
-    const proxy = await TcpProxy.start(ports[0])
-    t.after(() => proxy.stop())
-    proxy.toClient.delay(260)
-    const { code, stdout } = await quorlock([proxy.url], 'doctor')
-    assert.match(stdout, /takes .* to reply\. By default, services wait for 250 ms/)
-    assert.equal(code, 1)
+    assert.match(stdout, /^Locks are granted by 2 of 3 nodes[\s\S]* is the same server as node 1[\s\S]* DUPLICATE /)
   })
 
   test('doctor and a client agree on the remaining quarantine after two of three nodes have restarted', async (t) => {
@@ -338,12 +234,11 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.doesNotMatch(textsOf(warnings), /different/)
   })
 
-  test('doctor advises checking DNS, and does not report the servers as down, when their host names do not resolve', async () => {
+  test('doctor does not report servers as down when their host names do not resolve', async () => {
     const nodes = ['a', 'b', 'c'].map((name) => `redis://${name}.invalid`)
     const { code, stdout } = await quorlock(nodes, 'doctor')
     assert.equal(code, 2, stdout)
     assert.match(stdout, /^NO LOCKS from here: /)
-    assert.match(stdout, /\nDo +check DNS, and whether these servers are running\.\nDon't restart your services, or /)
     assert.equal(stdout.match(/ UNKNOWN /g)?.length, 3, stdout)
   })
 
@@ -412,22 +307,12 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(textsOf(warnings), /^leads to several servers/m)
   })
 
-  test('doctor warns about a server whose clock is ahead or has stopped', { skip: getClockSkipReason() }, async (t) => {
+  test('doctor warns about a server whose clock is ahead', { skip: getClockSkipReason() }, async (t) => {
     const { cluster, clocks } = await startServersWithClocks(t)
     clocks[2].step(60_000)
     const { code, warnings } = await runForJson(cluster.urls, 'doctor')
     assert.equal(code, 1)
     assert.match(textsOf(warnings), /the server's clock is [\d.]+ s ahead/)
-    clocks[1].run(0)
-    assert.match(textsOf((await runForJson(cluster.urls, 'doctor')).warnings), /has a stopped clock/)
-    await (await connectAllNodes(t, cluster.urls)).withLock(uniqueKey(), 5000, () => {})
-    // With a clock that stands still, a restarted server never outlasts its quarantine.
-    await cluster.servers[1].restart()
-    const { nodes } = await runForJson(cluster.urls, 'doctor')
-    assert.deepEqual(
-      [nodes[1].state, nodes[1].problem],
-      ['quarantined', 'has a stopped clock, so its keys never expire.'],
-    )
   })
 
   test('doctor connects over TLS, and explains an untrusted certificate, an expired one and a missing rediss://', {
@@ -440,25 +325,15 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const urls = [`rediss://localhost:${server.port}`]
     const { code, stdout } = await quorlock(urls, 'doctor', ...own)
     assert.equal(code, 0, stdout)
-    const untrusted = await quorlock(urls, 'doctor')
-    assert.match(untrusted.stdout, /^NO LOCKS from here: [\s\S]*\nDo +pass that certificate to .* with --ca\./)
-    assert.doesNotMatch((await quorlock(urls, 'doctor', '--ca', files.expiredOwn.cert)).stdout, /\nDo /)
+    const readProblem = async (...args) => (await runForJson(...args)).nodes[0].problem
+    assert.match(await readProblem(urls, 'doctor'), /the certificate is not trusted/)
+    assert.match(await readProblem([`redis://localhost:${server.port}`], 'doctor'), /write rediss:\/\//)
     const { cert, key } = files.expired
     await server.command('CONFIG', 'SET', 'tls-cert-file', cert, 'tls-key-file', key)
-    const expired = await quorlock(urls, 'doctor', ...own)
-    assert.match(expired.stdout, /\nDo +renew the certificate of localhost:/)
-
-    const plain = await quorlock([`redis://localhost:${server.port}`], 'doctor')
-    assert.match(plain.stdout, /^NO LOCKS from here: [\s\S]*\nDo +write rediss:\/\/ for localhost:\d+\.\n/)
+    assert.match(await readProblem(urls, 'doctor', ...own), /expired/i)
   })
 
-  test('doctor advises redis:// when a rediss:// URL points to a server without TLS', async (t) => {
-    const { ports } = await startCluster(t, 1)
-    const { stdout } = await quorlock([`rediss://127.0.0.1:${ports[0]}`], 'doctor')
-    assert.match(stdout, /\nDo +write redis:\/\/ for 127\.0\.0\.1:\d+, without TLS settings such as --ca\.\n/)
-  })
-
-  test('doctor finds the primary through Sentinel, and reports when the replica, the primary or the Sentinels are down', async (t) => {
+  test('doctor finds the primary through Sentinel, and reports when the primary or the Sentinels are down', async (t) => {
     const { hosts, primary, replica, sentinels } = await startSentinels(t)
     const url = `redis+sentinel://${hosts.map(({ host, port }) => `${host}:${port}`)}/${GROUP}`
     const redlock = await connectRedlock(t, url)
@@ -467,14 +342,12 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const key = uniqueKey()
     await redlock.acquire(key, 60_000)
     assert.match((await quorlock([url], 'inspect', key)).stdout, /^HELD by doctor\.test@/)
+    const readNode = async () => (await runForJson([url], 'doctor')).nodes[0]
     await replica.kill()
-    const hasWarning = async () =>
-      /no replica that could take over/.test(textsOf((await runForJson([url], 'doctor')).warnings))
-    await waitFor(hasWarning, { what: 'it says that the replica is gone' })
     await primary.kill()
-    assert.match((await quorlock([url], 'doctor')).stdout, /\nDo +bring the primary of mymaster back if /)
+    assert.match((await readNode()).problem, /The Sentinels name this address/)
     for (const sentinel of sentinels) await sentinel.kill()
-    assert.match((await quorlock([url], 'doctor')).stdout, /\nDo +bring the Sentinels of mymaster back if /)
+    assert.match((await readNode()).problem, /^CONNECT Sentinel /)
   })
 
   test('the command line asks for a --prefix with a hash tag on a Redis Cluster, and finds the locks once it has one', async (t) => {
@@ -499,7 +372,7 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     const url = urls[0].replace('//', '//ops:secret@')
     const { code, stdout } = await quorlock([url], 'doctor')
     assert.equal(code, 2, stdout)
-    assert.match(stdout, /^NO LOCKS with these credentials: [\s\S]*refuses\s+EVAL/)
+    assert.match(stdout, /^NO LOCKS from here: [\s\S]*refuses\s+EVAL/)
     assert.doesNotMatch(stdout, /secret/)
   })
 })

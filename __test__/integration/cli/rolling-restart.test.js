@@ -7,7 +7,7 @@ const { describe, test } = require('node:test')
 const { Cluster } = require('../../../testbed/cluster')
 const { connectAllNodes, enableRestartGuard } = require('../../helpers/quorlock')
 const { sleep, waitFor } = require('../../../testbed/wait')
-const { quorlock } = require('./command')
+const { quorlock, runForJson } = require('./command')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 enableRestartGuard()
@@ -82,33 +82,25 @@ describe('after two of three servers have restarted', SIDE_BY_SIDE, () => {
     assert.equal(redlock.stats().hasQuorum, false)
   })
 
-  test('after two of three servers restart, doctor reports the longest TTL that is granted, without changing the :quorlock:nodes hash', async (t) => {
+  test('after two of three servers restart, doctor reports their quarantine, without changing the :quorlock:nodes hash', async (t) => {
     const { redlock, urls, servers } = await restartAndWaitForShortLocks(t)
     await redlock.close()
     const readRecords = () => Promise.all(servers.map((server) => server.command('HGETALL', ':quorlock:nodes')))
     const records = await readRecords()
 
-    const { stdout } = await waitFor(
-      async () => {
-        const report = await quorlock(urls, 'doctor')
-        return report.code === 1 && report
-      },
-      { deadline: 60_000, every: 500 },
-    )
-    assert.match(stdout, /^Locks with a ttl of up to [\d.]+ s are granted, as long as all 3 nodes answer\./)
-    assert.match(stdout, / started [\d.]+ s ago and may lack held locks\./)
-    assert.match(stdout, /\nLocks with any ttl are granted in at most .*, and shorter ones sooner\.\nA smaller maxTtl /)
-    assert.match(stdout, /\nLocks do not survive the loss of one more server\.\n$/)
+    const { code, stdout } = await quorlock(urls, 'doctor')
+    assert.equal(code, 1, stdout)
+    assert.match(stdout, /^Locks may have to wait for a quarantine: 1 of 3 nodes can vote in full/)
+    assert.match(stdout, / started [\d.]+ m?s ago and may lack held locks\./)
     assert.deepEqual(await readRecords(), records)
   })
 
-  test('after two of three servers restart, a lock with the longest TTL is granted after the wait that doctor advises', async (t) => {
+  test('after two of three servers restart, a lock with the longest TTL is granted once the quarantine that doctor reports has ended', async (t) => {
     const { redlock, urls } = await restartTwoServers(t, { maxTtl: 5000 })
-    const { stdout } = await quorlock(urls, 'doctor')
+    const { nodes } = await runForJson(urls, 'doctor')
 
     // On a slow machine, the quarantine may already be over.
-    const [, seconds = 0] = /\nDo +wait (\d+) s\./.exec(stdout) ?? []
-    await sleep(seconds * 1000)
+    await sleep(Math.max(...nodes.map(({ votesIn = 0 }) => votesIn)))
     await redlock.withLock('a', 5000, () => {}, { wait: 0 })
   })
 })

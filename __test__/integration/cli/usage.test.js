@@ -47,7 +47,7 @@ test('the command line applies REDIS_PASSWORD when --nodes or --user is given, b
   const url = `redis://127.0.0.1:${server.port}`
   const { code, stdout } = await quorlock([url], 'doctor')
   assert.equal(code, 2, stdout)
-  assert.match(stdout, /^NO LOCKS with these credentials: [\s\S]* AUTH /)
+  assert.match(stdout, /^NO LOCKS from here: [\s\S]* AUTH /)
   const service = Redlock.fromEnv({ ...process.env, QUORLOCK_NODES: url })
   t.after(() => service.close())
   await waitFor(() => service.connect({ timeout: 100 }).catch(({ message }) => message.includes(' AUTH ')))

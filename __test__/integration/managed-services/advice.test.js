@@ -114,8 +114,8 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await assertBothGrant(t, [server.url])
   })
 
-  test('doctor reports that locks are granted behind a proxy that disconnects only on SLOWLOG, which locks do not need', async (t) => {
-    const port = await startEndpointFor(t, await startServer(t), { fatal: ['SLOWLOG'] })
+  test('doctor reports that locks are granted behind a proxy that disconnects only on CLIENT LIST, which locks do not need', async (t) => {
+    const port = await startEndpointFor(t, await startServer(t), { fatal: ['CLIENT LIST'] })
     await assertBothGrant(t, [`redis://127.0.0.1:${port}`])
   })
 
@@ -143,12 +143,12 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     assert.doesNotMatch(clients, /name=quorlock/)
   })
 
-  test('doctor advises granting permissions when an ACL forbids DEL, which only releases need', async (t) => {
+  test('doctor exits with 2 when an ACL forbids DEL, which only releases need', async (t) => {
     const server = await startServer(t)
     await server.command('ACL', 'SETUSER', 'default', '-del')
     const { code, stdout } = await quorlock([server.url], 'doctor')
     assert.equal(code, 2, stdout)
-    assert.match(stdout, /\nDo +grant the permissions in quorlock\/SECURITY\.md/)
+    assert.match(stdout, /refuses locks: NOPERM /)
     await server.command('ACL', 'SETUSER', 'default', '+del')
     await assertBothGrant(t, [server.url])
   })
@@ -193,12 +193,14 @@ describe('advice that leads to a lock', { concurrency: 3 }, () => {
     await assertBothGrant(t, [`redis+${address}`])
   })
 
-  test('doctor advises nat_map when a Redis Cluster announces an unreachable address, and locks work with it', async (t) => {
+  test('doctor says that an unreachable address comes from the Redis Cluster, and locks work with nat_map', async (t) => {
     const { servers } = await startSharded(t)
     await Promise.all(servers.map((server) => server.command('CONFIG', 'SET', 'cluster-announce-ip', '127.0.0.9')))
     const screen = async () =>
       (await quorlock([servers[0].url], 'doctor', '--prefix', TAGGED)).stdout.replaceAll(/\s+/g, ' ')
-    await waitFor(async () => /bring the server that .* \?nat_map=/.test(await screen()), { deadline: 60_000 })
+    await waitFor(async () => /127\.0\.0\.9.* The cluster names this address/.test(await screen()), {
+      deadline: 60_000,
+    })
 
     const map = servers.map(({ port }) => `nat_map=127.0.0.9:${port}=127.0.0.1:${port}`)
     await assertBothGrant(t, [`${servers[0].url}?${map.join('&')}`], TAGGED)

@@ -40,7 +40,7 @@ async function assertBothAdvise(t, urls, keyPrefix, advice, options = {}) {
   assert.match(String(error?.message), advice)
   assert.ok(code === 2 && screen.startsWith('NO LOCKS'), screen)
   assert.match(screen, advice)
-  assert.doesNotMatch(screen, / DOWN | bring /, 'the server accepts connections')
+  assert.doesNotMatch(screen, / DOWN /, 'the server accepts connections')
   return screen
 }
 

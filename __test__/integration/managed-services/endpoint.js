@@ -17,7 +17,7 @@ const { encode, parse } = require('../../../testbed/resp')
  * @typedef {object} Rules
  * @property {{ cert: string, key: string }} [tls] PEM texts. Like ElastiCache, the endpoint then ignores plain text silently.
  * @property {string[]} [unknown] commands, or commands with their subcommand, that do not exist
- * @property {string[]} [fatal] commands on which the endpoint closes the connection
+ * @property {string[]} [fatal] commands, or commands with their subcommand, on which the endpoint closes the connection
  * @property {string[]} [notInScripts] commands that scripts must not call
  * @property {boolean} [scriptsNeedKeys] a script must name at least one key
  * @property {string[]} [hiddenInfo] the fields that INFO leaves out
@@ -95,7 +95,8 @@ function relay(client, target, rules, change) {
 
     let commands = ''
     for (let command = parse(text, 0); command !== undefined; command = text === '' ? undefined : parse(text, 0)) {
-      if (rules.fatal?.includes(command.value[0].toUpperCase())) return client.destroy()
+      const line = `${command.value.join(' ').toUpperCase()} `
+      if (rules.fatal?.some((name) => line.startsWith(`${name} `))) return client.destroy()
       commands += encode(change(command.value))
       text = text.slice(command.next)
     }

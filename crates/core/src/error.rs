@@ -91,7 +91,7 @@ impl NodeErrorKind {
     }
 }
 
-/// What exactly was observed, where that decides the advice for an operator. The engine goes by the [`NodeErrorKind`]
+/// What exactly was observed, where that decides what an operator is told. The engine goes by the [`NodeErrorKind`]
 /// alone, so a new symptom never changes how locks behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Symptom {
@@ -107,27 +107,10 @@ pub enum Symptom {
     Silent,
     /// The other side closed the connection.
     Closed,
-    /// The server speaks TLS, but the client does not.
-    ExpectsTls,
-    /// The client speaks TLS, but the server replies to plaintext.
-    ExpectsPlaintext,
-    /// The server's certificate would have to be in `tls.ca`.
-    UntrustedCertificate,
-    ExpiredCertificate,
-    /// The server has no password, and therefore refuses remote clients.
-    ProtectedMode,
     /// The server has reached `maxclients`.
     TooManyClients,
     /// The ACL denies the key, and not the command.
     KeyDenied,
-    /// The server is loading its data.
-    Loading,
-    /// The server is blocked by a script.
-    Busy,
-    /// The server refuses writes because its disk is full.
-    DiskFull,
-    /// The server refuses writes because its last snapshot has failed.
-    SnapshotFailed,
     /// The server spreads keys over shards, and the key prefix has no hash tag.
     Sharded,
 }

@@ -219,19 +219,12 @@ fn classify(code: &str, details: &str) -> NodeErrorKind {
     }
 }
 
-/// Recognizes the error replies for which there is more specific advice than for their kind.
+/// Recognizes the error replies whose cause the public error code does not reveal.
 fn find_symptom(code: &str, details: &str) -> Option<Symptom> {
-    match code {
-        "DENIED" => Some(Symptom::ProtectedMode),
-        "LOADING" => Some(Symptom::Loading),
-        "BUSY" => Some(Symptom::Busy),
-        _ if details.contains("No space left on device") => Some(Symptom::DiskFull),
-        _ if details.contains("stop-writes-on-bgsave-error") => Some(Symptom::SnapshotFailed),
-        _ => match classify_reply(code, details) {
-            NodeErrorKind::TooManyClients => Some(Symptom::TooManyClients),
-            NodeErrorKind::KeyDenied => Some(Symptom::KeyDenied),
-            _ => None,
-        },
+    match classify_reply(code, details) {
+        NodeErrorKind::TooManyClients => Some(Symptom::TooManyClients),
+        NodeErrorKind::KeyDenied => Some(Symptom::KeyDenied),
+        _ => None,
     }
 }
 
@@ -398,9 +391,6 @@ mod tests {
     #[test]
     fn the_symptom_of_a_reply_survives_added_context() {
         for (line, symptom) in [
-            ("DENIED Running in protected mode", Some(Symptom::ProtectedMode)),
-            ("BUSY Redis is busy running a script", Some(Symptom::Busy)),
-            ("MISCONF Errors writing to the AOF file: No space left on device", Some(Symptom::DiskFull)),
             ("ERR max number of clients reached", Some(Symptom::TooManyClients)),
             ("NOPERM No permissions to access a key", Some(Symptom::KeyDenied)),
             ("NOPERM User u has no permissions to run the 'time' command", None),

@@ -1,19 +1,21 @@
 // The second step of `quorlock doctor`: gives each node its state. The client's own code has judged each server with a
-// test lock, and the engine, in virtual time, judges them together.
+// test lock. Duplicates and quarantines only show when the servers are compared with each other.
 
-import type { ClientConfig, ForecastDetail, NodeFailure, ServerFacts } from '../../../src/binding/binding'
+import type { NodeFailure } from '../../../src/binding/binding'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { loadNative } from '../../runtime/load-native'
 import type { Membership } from '../membership'
 import { CLUSTER_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
-import { classifyFailure, type ErrorState, type ExaminedNode, formatFailure, STOPPED_CLOCK_MESSAGE } from './examine'
+import { classifyFailure, type ErrorState, type ExaminedNode, formatFailure, getUptimeMs } from './examine'
+
+/** As in `crates/core/src/membership/probation.rs`, a quorum that has started within this time is a cold start. */
+const COLD_START_WINDOW_MS = 2000
 
 /** The settings by which the services grant locks. Durations are in milliseconds. `--json` prints these names. */
 export interface Rules {
   quorum: number
   maxTtl: number
-  nodeTimeout: number
   /** For how long after its start a restarted server is quarantined. */
   quarantine: number
 }
@@ -21,7 +23,6 @@ export interface Rules {
 interface Healthy {
   state: 'up'
   problem?: never
-  cause?: never
   votesInMs?: never
 }
 
@@ -29,20 +30,11 @@ interface Unhealthy {
   state: ErrorState | 'duplicate' | 'cluster' | 'replica' | 'quarantined'
   /** What is wrong. The report prints this after the node's name. */
   problem: string
-  /** The error behind the problem, if there is one. The advice depends on this, and not on the text of `problem`. */
-  cause?: NodeFailure | undefined
-  /** If waiting solves the problem, the longest time until the node's vote counts in full. */
+  /** For a quarantined node, the longest time until its vote counts in full. */
   votesInMs?: number
 }
 
 export type DiagnosedNode = ExaminedNode & (Healthy | Unhealthy)
-export type UnhealthyNode = ExaminedNode & Unhealthy
-
-export interface Diagnosis {
-  nodes: DiagnosedNode[]
-  /** Which locks these nodes grant, now and later. */
-  forecast: ForecastDetail
-}
 
 /** Takes the rules from the memberships that the processes report, and from the defaults where those say nothing. */
 export function inferRules(nodeCount: number, memberships: Membership[]): Rules {
@@ -54,16 +46,12 @@ export function inferRules(nodeCount: number, memberships: Membership[]): Rules 
 
   const maxTtls = memberships.filter(usesQuarantine).map(({ maxTtl }) => maxTtl)
   const reportedMaxTtl = maxTtls.length > 0 ? Math.max(...maxTtls) : undefined
-  const native = createConfig(reportedMaxTtl, 'observed')
+  // A quarantine is a little longer with `fencing`, so assuming it gives an upper bound for all services.
+  const { native } = parseOptions({ nodes: 'memory', maxTtl: reportedMaxTtl, restartGuard: 'observed', fencing: true })
 
   const hasQuarantine = nodeCount >= 3 && (maxTtls.length > 0 || memberships.length === 0)
   const quarantine = hasQuarantine ? loadNative().quarantine(native) : 0
-  return { quorum, maxTtl: native.maxTtl, nodeTimeout: native.nodeTimeout, quarantine }
-}
-
-/** A quarantine is a little longer with `fencing`, so assuming it gives an upper bound for all services. */
-function createConfig(maxTtl: number | undefined, restartGuard: 'observed' | false): ClientConfig {
-  return parseOptions({ nodes: 'memory', maxTtl, restartGuard, fencing: true }).native
+  return { quorum, maxTtl: native.maxTtl, quarantine }
 }
 
 /**
@@ -80,31 +68,31 @@ export function isKeyPermissionError({ symptom }: NodeFailure): boolean {
   return symptom === 'keyDenied'
 }
 
-export function isUnreachable({ state }: DiagnosedNode): boolean {
-  return state === 'down' || state === 'silent'
+export function countNodes(nodes: DiagnosedNode[], wanted: DiagnosedNode['state']): number {
+  return nodes.filter(({ state }) => state === wanted).length
 }
 
-export function diagnoseNodes(examined: ExaminedNode[], rules: Rules, memberships: Membership[]): Diagnosis {
-  const faults = examined.map(describeError)
+/** A lock needs a quorum of healthy nodes, or one node more than that if quarantined ones have to vote, too. */
+export function hasEnoughVoters(nodes: DiagnosedNode[], { quorum }: Rules): boolean {
+  const upCount = countNodes(nodes, 'up')
+  return upCount >= quorum || upCount + countNodes(nodes, 'quarantined') > quorum
+}
 
-  const config = { ...createConfig(rules.maxTtl, rules.quarantine > 0 && 'observed'), quorum: rules.quorum }
-  const servers = examined.map((node, i) => (faults[i] ? null : toServerFacts(node, memberships)))
-  const forecast = loadNative().forecast(config, servers)
+export function diagnoseNodes(nodes: ExaminedNode[], rules: Rules, memberships: Membership[]): DiagnosedNode[] {
+  const problems = nodes.map((node) => describeError(node) ?? describeDuplicate(node, nodes))
+  const usable = nodes.filter((_, i) => problems[i] === undefined)
+  const evidence = { usable, isComplete: usable.length === nodes.length, rules, memberships }
 
-  const nodes = examined.map((node, i): DiagnosedNode => {
-    const duplicate = forecast.duplicates[i]
-    if (duplicate) return { ...node, state: 'duplicate', problem: `is ${duplicate}` }
-
-    const problem = faults[i] ?? describeQuarantine(node, forecast.quarantines[i] ?? 0)
-    return { ...node, ...(problem ?? { state: 'up' }) }
-  })
-  return { nodes, forecast }
+  return nodes.map((node, i) => ({
+    ...node,
+    ...(problems[i] ?? describeQuarantine(node, evidence) ?? { state: 'up' }),
+  }))
 }
 
 /** Describes the error that keeps a client from locking on the node, if there is one. */
 function describeError(node: ExaminedNode): Unhealthy | undefined {
   const { error, failure, lockError } = node
-  if (error !== undefined) return { state: classifyFailure(failure), problem: error, cause: failure }
+  if (error !== undefined) return { state: classifyFailure(failure), problem: error }
   if (lockError?.code === 'NOT_MASTER') return { state: 'replica', problem: lockError.message }
 
   // The client's message names its options, whereas this command takes flags.
@@ -112,33 +100,64 @@ function describeError(node: ExaminedNode): Unhealthy | undefined {
     return { state: 'cluster', problem: `is part of a Redis Cluster: ${CLUSTER_HINT}` }
 
   if (lockError !== undefined && !isKeyPermissionError(lockError)) {
-    return { state: 'refusing', problem: `refuses locks: ${formatFailure(lockError)}`, cause: lockError }
+    return { state: 'refusing', problem: `refuses locks: ${formatFailure(lockError)}` }
   }
 
   if (node.hasVersionBarrier) {
-    const message = 'is used by a newer version of quorlock, which is incompatible with this one'
-    return { state: 'refusing', problem: message, cause: { code: 'OUTDATED', message, origin: 'server' } }
+    return { state: 'refusing', problem: 'is used by a newer version of quorlock, which is incompatible with this one' }
   }
 
   return undefined
 }
 
-function toServerFacts({ name, info, isInCluster = false }: ExaminedNode, memberships: Membership[]): ServerFacts {
-  const facts: ServerFacts = { isInCluster, memberships: memberships.filter(({ nodeName }) => nodeName === name) }
-  if (info?.run_id === undefined) return facts
+/** Of several nodes that lead to the same server, only the first one votes. */
+function describeDuplicate(node: ExaminedNode, nodes: ExaminedNode[]): Unhealthy | undefined {
+  const runId = node.info?.run_id
+  const first = nodes.findIndex(({ info }) => info?.run_id === runId)
+  if (runId === undefined || nodes[first] === node) return undefined
 
-  const uptimeSeconds = Number(info.uptime_in_seconds)
-  return { ...facts, runId: info.run_id, ...(!Number.isNaN(uptimeSeconds) && { uptimeSeconds }) }
+  const problem = node.isInCluster
+    ? `is the same Redis Cluster as node ${first + 1}, and a cluster counts as one node: list only one of its URLs`
+    : `is the same server as node ${first + 1}`
+  return { state: 'duplicate', problem }
 }
 
-function describeQuarantine(node: ExaminedNode, votesInMs: number): Unhealthy | undefined {
-  if (votesInMs === 0) return undefined
-  if (node.warnings?.includes(STOPPED_CLOCK_MESSAGE)) return { state: 'quarantined', problem: STOPPED_CLOCK_MESSAGE }
+/** What is known about all nodes together. */
+interface Evidence {
+  /** The nodes that have no error, and are no duplicates. */
+  usable: ExaminedNode[]
+  /** Whether all nodes are usable. */
+  isComplete: boolean
+  rules: Rules
+  memberships: Membership[]
+}
 
-  const uptimeMs = Number(node.info?.uptime_in_seconds) * 1000
+/** The end of the quarantine is an upper bound, which follows from the server's uptime alone. */
+function describeQuarantine(node: ExaminedNode, evidence: Evidence): Unhealthy | undefined {
+  // A server whose clock has been set back reports a negative uptime, and may have started just now.
+  const uptimeMs = getUptimeMs(node)
+  const votesInMs = evidence.rules.quarantine - Math.max(uptimeMs, 0)
+  const isYoung = votesInMs > 0
+  if (!isYoung || (uptimeMs >= 0 && seemsNew(node, evidence))) return undefined
+
   const event = uptimeMs < 0 ? 'reports a negative uptime' : `started ${formatDuration(uptimeMs)} ago`
-
   const deadline = `by ${formatTimeOfDay(votesInMs)} (in at most ${formatDuration(votesInMs)})`
-  const problem = `${event} and may lack held locks. Its vote counts in full ${deadline}.`
+  const problem = `${event} and may lack held locks. Its quarantine ends ${deadline}.`
   return { state: 'quarantined', problem, votesInMs }
+}
+
+/** Tells a server that has just been set up, and is therefore not quarantined, from one that may have restarted. */
+function seemsNew(node: ExaminedNode, { usable, isComplete, rules, memberships }: Evidence): boolean {
+  const guarded = memberships.filter(usesQuarantine)
+  const listsServer = ({ serverIds }: Membership) => serverIds.some((id) => node.info?.run_id?.startsWith(id))
+  const trusting = guarded.filter((membership) => membership.areTrusted && listsServer(membership))
+
+  // Processes have locked without this server, and none with the same key prefix trusts it since.
+  const isTrustedUnder = (prefix: string) => trusting.some((membership) => membership.prefix === prefix)
+  if (guarded.some((membership) => !listsServer(membership) && !isTrustedUnder(membership.prefix))) return false
+  if (trusting.length > 0 || isComplete) return true
+
+  // Such a membership may be on a node that is missing, unless this is a cold start.
+  const peers = usable.filter((other) => Math.abs(getUptimeMs(other) - getUptimeMs(node)) <= COLD_START_WINDOW_MS)
+  return peers.length >= rules.quorum
 }

@@ -10,16 +10,13 @@ import {
   parseTimeReply,
   send,
 } from '../../admin/connection'
-import { getSlot } from '../../storage/partitions'
 import type { MembershipNode } from '../membership'
 import { type ConnectedProcesses, parseConnectedProcesses } from '../processes'
 
-const INFO_SECTIONS = ['server', 'replication', 'memory', 'persistence', 'keyspace']
+const INFO_SECTIONS = ['server', 'memory']
 
 /** How many more connections we open to find out whether the address is a load balancer in front of several servers. */
 const EXTRA_CONNECTIONS = 3
-
-export const STOPPED_CLOCK_MESSAGE = 'has a stopped clock, so its keys never expire.'
 
 const SEVERAL_SERVERS_MESSAGE =
   'leads to several servers. Processes that reach different ones can hold one lock at once. Give each server its ' +
@@ -29,7 +26,7 @@ const SEVERAL_SERVERS_MESSAGE =
  * A node with the facts that `examineNode` has collected about it.
  *
  * Every fact is optional, because a node can fail at any point of the examination, and because proxies and ACLs reject
- * some of our commands. If `error` is undefined afterwards, the node has at least `info` and `warnings`.
+ * some of our commands. If `error` is undefined afterwards, the node has at least `info`.
  */
 export interface ExaminedNode extends MembershipNode {
   /** Empty if the server rejects `INFO`. */
@@ -38,11 +35,7 @@ export interface ExaminedNode extends MembershipNode {
   rttMs?: number
   /** How far the server's clock is ahead of ours. Negative if it is behind. */
   clockOffsetMs?: number | undefined
-  /** The slow commands of the last minute, the longest first. */
-  slowCommands?: SlowCommand[]
   processes?: ConnectedProcesses | undefined
-  /** On a Redis Cluster, how many keys are in each slot that has locks. */
-  slotSizes?: SlotSize[]
   /** The warnings that came up during the examination. */
   warnings?: string[]
   /** What a client warns of when it connects. */
@@ -55,19 +48,6 @@ export interface ExaminedNode extends MembershipNode {
   fencingError?: NodeFailure | undefined
 }
 
-interface SlotSize {
-  slot: number
-  keyCount: number
-}
-
-/** An entry of the slow log. The server was blocked for as long as the command ran. */
-interface SlowCommand {
-  name: string
-  durationMs: number
-}
-
-type SlowlogEntry = [id: number, timestampSeconds: number, durationMicros: number, args: [string, ...string[]]]
-
 /** The state of a node that we could not use. */
 export type ErrorState = 'unknown' | 'refusing' | 'silent' | 'down'
 
@@ -79,7 +59,7 @@ export type ErrorState = 'unknown' | 'refusing' | 'silent' | 'down'
  */
 export async function examineNode(node: ExaminedNode, prefixes: string[]): Promise<void> {
   if (node.admin === undefined) return
-  await queryServer(node, prefixes)
+  await queryServer(node)
 
   try {
     for (const prefix of prefixes) {
@@ -110,7 +90,12 @@ export async function examineNode(node: ExaminedNode, prefixes: string[]): Promi
   }
 }
 
-export function isConnectionFailure({ code }: NodeFailure): boolean {
+/** NaN if the server does not report its uptime. */
+export function getUptimeMs({ info }: ExaminedNode): number {
+  return Number(info?.uptime_in_seconds) * 1000
+}
+
+function isConnectionFailure({ code }: NodeFailure): boolean {
   return code === 'CONNECT' || code === 'TIMEOUT'
 }
 
@@ -139,7 +124,7 @@ export function formatFailure({ code, message }: NodeFailure): string {
 }
 
 /** Adds what the server says about itself to `node`. */
-async function queryServer(node: ExaminedNode, prefixes: string[]): Promise<void> {
+async function queryServer(node: ExaminedNode): Promise<void> {
   try {
     const sentAt = performance.now()
     const [time] = await send(node, ['TIME'])
@@ -152,49 +137,23 @@ async function queryServer(node: ExaminedNode, prefixes: string[]): Promise<void
       ['CLIENT', 'LIST'],
       ...INFO_SECTIONS.map((section) => ['INFO', section]),
     )
-    const rttMs = Math.min(repliedAt - sentAt, performance.now() - repliedAt)
-    const [slowlog, laterTime] = await send(node, ['SLOWLOG', 'GET', 128], ['TIME'])
+    node.rttMs = Math.min(repliedAt - sentAt, performance.now() - repliedAt)
 
-    const warnings: string[] = []
     const serverTimeMs = parseTimeReply(time)
-    if (serverTimeMs !== undefined) {
-      const seconds = Math.floor(serverTimeMs / 1000)
-      if (Array.isArray(slowlog)) node.slowCommands = parseSlowlog(slowlog as SlowlogEntry[], seconds)
-      node.clockOffsetMs = serverTimeMs - localTimeMs
-      if (String(time) === String(laterTime)) warnings.push(STOPPED_CLOCK_MESSAGE)
-    }
-    node.rttMs = rttMs
+    if (serverTimeMs !== undefined) node.clockOffsetMs = serverTimeMs - localTimeMs
     node.info = Object.fromEntries(sections.flatMap((section) => Object.entries(parseInfoFields(section))))
     node.processes = parseConnectedProcesses(clients)
-    node.warnings = warnings
     node.isInCluster = await isInCluster(node)
-    if (node.hasHashTag && node.isInCluster) node.slotSizes = await readSlotSizes(node, prefixes.map(getSlot))
 
     const probes = await Promise.all(Array.from({ length: EXTRA_CONNECTIONS }, () => reachesOtherServer(node)))
     // A restart would also explain another run_id. But if the first connection still works, both servers are up.
     await send(node, ['TIME'])
-    if (probes.includes(true)) warnings.push(SEVERAL_SERVERS_MESSAGE)
+    if (probes.includes(true)) node.warnings = [SEVERAL_SERVERS_MESSAGE]
   } catch (error) {
     node.error = getFailureMessage(error)
     node.failure = getFailure(error)
     node.admin = undefined
   }
-}
-
-/** Returns nothing if the ACL denies the command. */
-async function readSlotSizes(node: ExaminedNode, slots: number[]): Promise<SlotSize[]> {
-  const counts = await send(node, ...slots.map((slot) => ['CLUSTER', 'COUNTKEYSINSLOT', slot]))
-  return slots.flatMap((slot, i) => {
-    const keyCount = counts[i]
-    return typeof keyCount === 'number' ? { slot, keyCount } : []
-  })
-}
-
-function parseSlowlog(entries: SlowlogEntry[], nowSeconds: number): SlowCommand[] {
-  return entries
-    .filter(([, timestampSeconds]) => nowSeconds - timestampSeconds < 60)
-    .map(([, , durationMicros, [name]]) => ({ name: name.toUpperCase(), durationMs: durationMicros / 1000 }))
-    .sort((a, b) => b.durationMs - a.durationMs)
 }
 
 /** Whether a new connection to the node's address leads to a different server than the first one did. */

@@ -3,71 +3,53 @@
 import type { InfoFields } from '../../admin/connection'
 import { formatDefinitions, formatDuration, formatTable, pluralize, type TableRow } from '../print'
 import { getProcessLabel } from '../processes'
-import { type DiagnosedNode, type Diagnosis, isUnreachable, type Rules, type UnhealthyNode } from './diagnose'
-import { formatAdvice, hasWrongCredentials, lacksPermission } from './hints'
+import { countNodes, type DiagnosedNode, type Rules } from './diagnose'
+import { getUptimeMs } from './examine'
 import type { Finding } from './warnings'
 
-export interface Report extends Diagnosis {
+export interface Report {
   /** Whether `nodes` are the shards of one cluster, each of which decides alone about its keys. */
   sharded: boolean
   rules: Rules
+  nodes: DiagnosedNode[]
+  /** Whether enough nodes can vote, at least for some locks. */
+  grantsLocks: boolean
   warnings: Finding[]
   notes: Finding[]
 }
 
 const TABLE_HEADER = ['NODE', 'STATE', 'RTT', 'CLOCK', 'UP', 'VERSION', 'POLICY', 'PROCESSES']
 
+const REMEDIES_LINE = 'For remedies, see quorlock/docs/reference/errors.md#vote-codes'
+
 export function formatReport(report: Report): string {
-  const { sharded, nodes, forecast, warnings, notes } = report
-  const nodesPerKey = sharded ? 1 : nodes.length
+  const { nodes, warnings, notes } = report
   const unhealthy = nodes.filter((node) => node.state !== 'up')
 
   // Monitoring systems show only the first line, so it has both the verdict and the number of warnings.
   const warningCount = warnings.length > 0 ? ` ${pluralize(warnings.length, 'warning')}.` : ''
-  const lines = [
-    `${formatVerdict(report, unhealthy)}${warningCount}`,
+  return [
+    `${formatVerdict(report)}${warningCount}`,
     ...formatDefinitions(unhealthy.map(({ name, problem }) => [name, problem])),
-    ...formatOutlook(report),
-    ...formatAdvice(unhealthy, nodesPerKey, getWaitMs(report)),
+    ...(unhealthy.length > 0 ? [REMEDIES_LINE] : []),
     formatTable(TABLE_HEADER, nodes.map(toTableRow)),
     ...formatFindings('Warnings:', warnings),
     ...formatFindings('Notes:', notes),
-  ]
-  if (forecast.longestTtl > 0) lines.push(formatFaultTolerance(nodesPerKey, countVoters(report) - forecast.votesNeeded))
-
-  return lines.join('\n')
+  ].join('\n')
 }
 
-/** Whether quarantined nodes vote too, because too few others do. A lock then needs more than a quorum. */
-function doQuarantinedNodesVote({ rules, nodes, forecast }: Report): boolean {
-  return forecast.longestTtl > 0 && nodes.filter(({ state }) => state === 'up').length < rules.quorum
-}
+function formatVerdict({ sharded, rules: { quorum }, nodes, grantsLocks }: Report): string {
+  const upCount = countNodes(nodes, 'up')
+  const voters = `${upCount} of ${nodes.length} ${sharded ? 'shards' : 'nodes'}`
 
-function countVoters(report: Report): number {
-  const votingStates = doQuarantinedNodesVote(report) ? ['up', 'quarantined'] : ['up']
-  return report.nodes.filter(({ state }) => votingStates.includes(state)).length
-}
+  // "From here", because the services may have other credentials or another network, or may have connected earlier.
+  if (!grantsLocks && sharded) return 'NO LOCKS from here: no shard can grant them.'
+  if (!grantsLocks) return `NO LOCKS from here: ${voters} can vote, and the quorum is ${quorum}.`
 
-function formatVerdict(report: Report, unhealthy: UnhealthyNode[]): string {
-  const { rules, nodes, forecast } = report
-  const { quorum, maxTtl } = rules
-  const { longestTtl, votesNeeded } = forecast
-
-  if (doQuarantinedNodesVote(report)) {
-    const locks = longestTtl < maxTtl ? `Locks with a ttl of up to ${formatDuration(longestTtl)}` : 'Locks'
-    const voters = votesNeeded === nodes.length ? `all ${nodes.length}` : `${votesNeeded} of ${nodes.length}`
-    return `${locks} are granted, as long as ${voters} nodes answer.`
-  }
-
-  if (unhealthy.length > 0 && report.sharded) {
-    if (longestTtl === 0) return `NO LOCKS${formatCaveat(nodes, unhealthy)}: no shard can grant them.`
-    return `Locks are granted by ${countVoters(report)} of ${nodes.length} shards. The other keys cannot be locked.`
-  }
-
-  if (unhealthy.length > 0) {
-    const voters = `${countVoters(report)} of ${nodes.length} nodes`
-    if (longestTtl > 0) return `Locks are granted by ${voters}, and the quorum is ${quorum}.`
-    return `NO LOCKS${formatCaveat(nodes, unhealthy)}: ${voters} can vote, and the quorum is ${quorum}.`
+  if (upCount < nodes.length) {
+    if (sharded) return `Locks are granted by ${voters}. The other keys cannot be locked.`
+    if (upCount >= quorum) return `Locks are granted by ${voters}, and the quorum is ${quorum}.`
+    return `Locks may have to wait for a quarantine: ${voters} can vote in full, and the quorum is ${quorum}.`
   }
 
   if (nodes.filter(({ lockError }) => lockError === undefined).length < quorum) {
@@ -81,49 +63,8 @@ function formatVerdict(report: Report, unhealthy: UnhealthyNode[]): string {
   return isUnused ? 'Locks are granted. No service is connected.' : 'Locks are granted.'
 }
 
-/** Says when the quarantines stop getting in the way of locks, and what would shorten them. */
-function formatOutlook(report: Report): string[] {
-  if (getWaitMs(report) === undefined) return []
-
-  const { shortTtlWait = 0, maxTtlWait } = report.forecast
-  const lines: string[] = []
-  if (maxTtlWait !== undefined) {
-    const sooner = shortTtlWait < maxTtlWait ? ', and shorter ones sooner' : ''
-    lines.push(`Locks with any ttl are granted in at most ${formatDuration(maxTtlWait)}${sooner}.`)
-  }
-  lines.push(`A smaller maxTtl shortens a quarantine. Yours is taken to be ${formatDuration(report.rules.maxTtl)}.`)
-  return lines
-}
-
-/** The time until all locks are granted or, if they are already, until the last quarantine ends, if waiting helps. */
-function getWaitMs({ nodes, forecast }: Report): number | undefined {
-  const quarantinesMs = nodes.flatMap(({ votesInMs }) => votesInMs ?? [])
-  if (quarantinesMs.length === 0) return undefined
-
-  return forecast.maxTtlWait ?? (forecast.longestTtl > 0 ? Math.max(...quarantinesMs) : undefined)
-}
-
-/** Qualifies the verdict "NO LOCKS" if the problem may affect only this command, and not the services. */
-function formatCaveat(nodes: DiagnosedNode[], unhealthy: UnhealthyNode[]): string {
-  const hasCredentialsProblem = unhealthy.some((node) => hasWrongCredentials(node) || lacksPermission(node))
-  if (hasCredentialsProblem) return ' with these credentials'
-
-  // If no node can be reached, it may be this machine that is cut off.
-  if (nodes.every(isUnreachable)) return ' from here'
-
-  // The services may have different credentials, certificates or versions, or may have connected before the problem began.
-  const mayBeLocal = unhealthy.some(
-    ({ state, cause }) =>
-      state !== 'down' &&
-      (cause?.code === 'TLS' ||
-        cause?.code === 'CONNECT' ||
-        cause?.code === 'OUTDATED' ||
-        cause?.symptom === 'protectedMode'),
-  )
-  return mayBeLocal ? ' from here' : ''
-}
-
-function toTableRow({ name, state, rttMs, clockOffsetMs, info, processes }: DiagnosedNode): TableRow {
+function toTableRow(node: DiagnosedNode): TableRow {
+  const { name, state, rttMs, clockOffsetMs, info, processes } = node
   const stateLabel = state === 'up' ? state : state.toUpperCase()
   if (info === undefined) return [name, stateLabel, '-', '-', '-', '-', '-', '-']
 
@@ -132,7 +73,7 @@ function toTableRow({ name, state, rttMs, clockOffsetMs, info, processes }: Diag
     stateLabel,
     formatDuration(rttMs),
     formatClockOffset(clockOffsetMs),
-    formatDuration(getUptimeMs(info)),
+    formatDuration(getUptimeMs(node)),
     getVersion(info) ?? '-',
     info.maxmemory_policy ?? '-',
     processes?.size ?? '-',
@@ -149,25 +90,13 @@ function formatFindings(heading: string, findings: Finding[]): string[] {
   return [heading, ...formatDefinitions(findings.map(({ about, text }) => [about, text]))]
 }
 
-/** Says which failures the locks would survive. `spareCount` is the number of voters beyond those that a lock needs. */
-function formatFaultTolerance(nodeCount: number, spareCount: number): string {
-  if (nodeCount < 3) {
-    return (
-      'Locks survive a restart or failover that takes less time than their ttl. No new locks are granted meanwhile. ' +
-      'See quorlock/docs/operations/connecting.md#a-single-server'
-    )
-  }
-  if (spareCount === 0) return 'Locks do not survive the loss of one more server.'
-  if (spareCount === 1) return 'Locks survive the loss of one server, but not of two.'
-  return `Locks survive the loss of ${spareCount} servers, but not of ${spareCount + 1}.`
-}
-
 /** The output of `--json`. Users' scripts depend on these property names. Durations are in milliseconds. */
 export function toJson({ rules, nodes, warnings, notes }: Report): object {
   return { ...rules, nodes: nodes.map(toNodeJson), warnings, notes }
 }
 
-function toNodeJson({ name, state, problem, votesInMs, rttMs, clockOffsetMs, info, processes }: DiagnosedNode): object {
+function toNodeJson(node: DiagnosedNode): object {
+  const { name, state, problem, votesInMs, rttMs, clockOffsetMs, info, processes } = node
   return {
     name,
     state,
@@ -175,16 +104,11 @@ function toNodeJson({ name, state, problem, votesInMs, rttMs, clockOffsetMs, inf
     votesIn: votesInMs,
     ping: rttMs,
     clock: clockOffsetMs,
-    uptime: info && getUptimeMs(info),
+    uptime: info && getUptimeMs(node),
     version: info && getVersion(info),
     policy: info?.maxmemory_policy,
     processes: processes && [...processes.keys()].map(getProcessLabel),
   }
-}
-
-/** NaN if the server does not report its uptime. */
-function getUptimeMs(info: InfoFields): number {
-  return Number(info.uptime_in_seconds) * 1000
 }
 
 function getVersion(info: InfoFields): string | undefined {

@@ -2,23 +2,10 @@
 // warnings, and what no single client can see, such as processes that disagree about the nodes.
 
 import { formatPrefix, type Membership } from '../membership'
-import { formatDuration, formatNames, pluralize } from '../print'
+import { formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
-import { type DiagnosedNode, isKeyPermissionError, type Rules, usesQuarantine } from './diagnose'
+import { type DiagnosedNode, isKeyPermissionError, usesQuarantine } from './diagnose'
 import { formatFailure } from './examine'
-
-/** We warn about a server that slow commands have blocked for longer than this during the last minute. */
-const MAX_BLOCKED_MS = 3000
-
-const EVICTION_HINT =
-  'If it is a cache, give locks another server. Otherwise raise maxmemory, then CONFIG SET maxmemory-policy ' +
-  'noeviction. If you cannot, monitor its memory.'
-
-/** We warn about a slot with more keys than this, because locks are not renewed while it moves to another shard. */
-const MAX_KEYS_IN_SLOT = 20_000
-
-/** Older servers lack some of the commands that locks need. */
-const MIN_REDIS_VERSION = 6.2
 
 /** For this long after a server has restarted, a process that was cut off from it may still report its old id. */
 const STALE_REPORT_SECONDS = 60
@@ -30,67 +17,21 @@ export interface Finding {
   text: string
 }
 
-export function findNodeWarnings(nodes: DiagnosedNode[], { nodeTimeout }: Rules): Finding[] {
+export function findNodeWarnings(nodes: DiagnosedNode[]): Finding[] {
   return nodes.flatMap((node) => {
     const messages = [
       ...(node.clientWarnings ?? []).flatMap(({ isEviction, message }) => (isEviction ? [] : message)),
       ...(node.warnings ?? []),
-      ...checkTiming(node, nodeTimeout),
-      ...checkConfiguration(node),
       ...checkPermissions(node),
     ]
     return messages.map((text) => ({ about: node.name, text }))
   })
 }
 
-function checkTiming(node: DiagnosedNode, nodeTimeoutMs: number): string[] {
-  const { state, rttMs, slowCommands = [] } = node
-  const messages: string[] = []
-
-  const blocking = slowCommands.filter(({ durationMs }) => durationMs >= nodeTimeoutMs)
-  const blockedMs = blocking.reduce((sum, { durationMs }) => sum + durationMs, 0)
-  const [longest] = blocking
-  if (longest !== undefined && blockedMs > MAX_BLOCKED_MS) {
-    messages.push(
-      `was blocked for ${formatDuration(blockedMs)} of the last minute, longest by ${longest.name}. ` +
-        'SLOWLOG GET shows who sent it.',
-    )
-  }
-
-  if (state === 'up' && rttMs !== undefined && rttMs >= nodeTimeoutMs) {
-    messages.push(
-      `takes ${formatDuration(rttMs)} to reply. By default, services wait for ${nodeTimeoutMs} ms (nodeTimeout).`,
-    )
-  }
-
-  return messages
-}
-
-function checkConfiguration({ info = {}, hasSentinels }: DiagnosedNode): string[] {
-  const messages: string[] = []
-
-  if (info.redis_version !== undefined && Number.parseFloat(info.redis_version) < MIN_REDIS_VERSION) {
-    messages.push(`is Redis ${info.redis_version}. Locks need ${MIN_REDIS_VERSION} or later.`)
-  }
-
-  if (hasSentinels && info.connected_slaves === '0') {
-    messages.push('has no replica that could take over. Bring one back.')
-  }
-
-  const saveStatus = info.aof_enabled === '1' ? info.aof_last_write_status : info.rdb_last_bgsave_status
-  if (saveStatus === 'err') {
-    messages.push('cannot save its data, and would lose it in a restart. Its log says why.')
-  }
-
-  return messages
-}
-
 /** Eviction is only a note, because some managed services do not let their users change the policy. */
 export function findEvictionNotes(nodes: DiagnosedNode[]): Finding[] {
   return nodes.flatMap(({ name, clientWarnings = [] }) =>
-    clientWarnings.flatMap(({ isEviction, message }) =>
-      isEviction ? { about: name, text: `${message}. ${EVICTION_HINT}` } : [],
-    ),
+    clientWarnings.flatMap(({ isEviction, message }) => (isEviction ? { about: name, text: message } : [])),
   )
 }
 
@@ -113,24 +54,6 @@ function checkPermissions({ state, lockError, notifyError, fencingError }: Diagn
   }
 
   return messages
-}
-
-/** Warns about the fullest slot of the locks. One warning is enough, since all partitions fill at about the same rate. */
-export function findSlotWarnings(nodes: DiagnosedNode[]): Finding[] {
-  const slots = nodes.flatMap(({ name, slotSizes = [] }) => slotSizes.map((size) => ({ name, ...size })))
-  const [fullest, ...others] = slots
-    .filter(({ keyCount }) => keyCount > MAX_KEYS_IN_SLOT)
-    .sort((a, b) => b.keyCount - a.keyCount)
-  if (fullest === undefined) return []
-
-  const more =
-    others.length > 0 ? `, and over ${MAX_KEYS_IN_SLOT} are in ${pluralize(others.length, 'other slot')}` : ''
-  const text =
-    `has ${fullest.keyCount} keys in slot ${fullest.slot}, which stores locks${more}. Fences count too. ` +
-    'Locks are lost if a reshard takes too long to move their slot, so use a large batch ' +
-    '(--cluster-pipeline 1000) or a longer ttl, or leave the slot where it is. ' +
-    'See quorlock/docs/operations/connecting.md#moving-a-slot'
-  return [{ about: fullest.name, text }]
 }
 
 /** Warns about processes that lock the same keys on different nodes, or with a different `maxTtl`. */

@@ -12,10 +12,8 @@
 //! - [`write_probe`] finds out whether a node refuses writes.
 //! - [`connect`] and [`inspect`] implement the calls of those names.
 //! - [`output`] and [`queries`] let the engine's owner take results and read statistics.
-//! - [`forecast`] runs an engine in virtual time, for `quorlock doctor`.
 
 mod connect;
-mod forecast;
 mod give_up;
 mod handover;
 mod inspect;
@@ -40,7 +38,6 @@ use crate::config::{Config, RetryPolicy};
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::engine::connect::ConnectCall;
-pub use crate::engine::forecast::{Forecast, ObservedServer};
 use crate::engine::inspect::Inspection;
 pub use crate::engine::output::Grant;
 pub use crate::engine::queries::LockInfo;

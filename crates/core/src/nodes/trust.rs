@@ -200,7 +200,7 @@ impl ServerTrust {
     }
 
     /// All servers have restarted together. A process that starts now would judge them by their records, so this one
-    /// does too. Otherwise it would need every node for a minute, while `doctor` reports a spare one.
+    /// does too. Otherwise it would need every node for a minute, while the other can spare one.
     pub(crate) fn on_full_restart(&mut self) {
         self.has_changed = false;
         self.may_be_new = true;

@@ -65,15 +65,6 @@ const ERROR_HINTS: [(&str, &str); 10] = [
     ("InvalidContentType", NO_TLS_MESSAGE),
 ];
 
-/// Pairs of a phrase in an error of rustls, and what it says about the server's certificate.
-const CERTIFICATE_SYMPTOMS: [(&str, Symptom); 5] = [
-    ("UnknownIssuer", Symptom::UntrustedCertificate),
-    ("UnsupportedSignatureAlgorithm", Symptom::UntrustedCertificate),
-    ("CaUsedAsEndEntity", Symptom::UntrustedCertificate),
-    ("Expired", Symptom::ExpiredCertificate),
-    ("certificate expired", Symptom::ExpiredCertificate),
-];
-
 /// Performs the TLS handshake. The certificate must be valid for the options' `servername` if there is one, and
 /// otherwise for `host` or one of `fallback_names`. Unusable settings are reported like any other error of the node.
 pub(crate) async fn wrap(
@@ -110,8 +101,7 @@ pub(crate) fn handshake_error(error: &io::Error) -> NodeError {
         None => text.split(" { ").next().unwrap_or_default(),
     };
     let kind = if reason == NO_TLS_MESSAGE { NodeErrorKind::ServerWithoutTls } else { NodeErrorKind::Tls };
-    let symptom = CERTIFICATE_SYMPTOMS.iter().find(|(phrase, _)| text.contains(phrase)).map(|&(_, symptom)| symptom);
-    NodeError::new(kind, format!("handshake: {reason}")).with_symptom(symptom)
+    NodeError::new(kind, format!("handshake: {reason}"))
 }
 
 fn tls_error(message: impl Into<Arc<str>>) -> NodeError {
