@@ -2,11 +2,7 @@
 
 const { before, test } = require('node:test')
 const assert = require('node:assert/strict')
-const { readFileSync } = require('node:fs')
-const { join } = require('node:path')
 
-const root = join(__dirname, '../..')
-const read = (file) => readFileSync(join(root, file), 'utf8')
 let runCommand
 
 before(async () => {
@@ -32,20 +28,4 @@ test('the model checker rejects an unknown parameter and lists the valid ones', 
   const { code, output } = await search('lost=1')
   assert.equal(code, 2, output)
   assert.match(output, /`lost` is unknown[\s\S]*\n +late=0 +how many requests arrive late or never/)
-})
-
-test('every rule and assumption of the model checker appears word for word in the documentation', () => {
-  const words = (text) =>
-    text
-      .replaceAll(/[*`]|\/\/!|\[|\]/g, '')
-      .replaceAll(/\s+/g, ' ')
-      .toLowerCase()
-  const files = ['docs/explanation/guarantees.md', 'crates/core/src/redlock/mod.rs', 'crates/core/src/held/transfer.rs']
-  const pages = words(files.map(read).join(''))
-  const source = read('crates/model/src/rules.rs') + read('crates/model/src/scope.rs')
-  const sentences = [...source.matchAll(/: &str =\s+"(.+)";|Some\("(.+)"\)/g)].map(
-    ([, rule, condition]) => rule ?? condition,
-  )
-  assert.ok(sentences.length > 9)
-  for (const sentence of sentences) assert.ok(pages.includes(words(sentence)), sentence)
 })

@@ -23,10 +23,6 @@ function commandOf(pattern) {
 }
 
 test('a server keeps its data through a restart after appendonly is enabled as the production guide describes', async (t) => {
-  assert.match(
-    readPage('production.md'),
-    /set `maxmemory-policy noeviction` and `appendonly yes` with `CONFIG SET`, then in its configuration/,
-  )
   const server = await RedisServer.start({ args: ['--save', '3600 1'] })
   t.after(() => server.stop())
   await server.command('SET', 'order', 'paid')

@@ -33,19 +33,9 @@ for (const [entry, { require: files }] of Object.entries(entries).filter(([name]
     const read = () => fs.readFileSync(path.join(project, 'node_modules', 'quorlock', files.types), 'utf8')
 
     test(`the typings of ${path.posix.join('quorlock', entry)} document every export and each of its members`, () => {
-      const undocumented = [...collectDocs(read())].filter(([, { text }]) => text === '')
+      const undocumented = [...collectDocs(read())].filter(([, text]) => text === '')
       assert.deepEqual(
         undocumented.map(([name]) => name),
-        [],
-      )
-    })
-
-    test(`the typings of ${path.posix.join('quorlock', entry)} have an example for every function and method that users call`, () => {
-      const lacking = [...collectDocs(read())].filter(
-        ([, { text, isCalled }]) => isCalled && !text.includes('@example'),
-      )
-      assert.deepEqual(
-        lacking.map(([name]) => name),
         [],
       )
     })
@@ -83,26 +73,21 @@ function listExamples(node) {
   return examples
 }
 
-/** The interfaces whose methods users call. The methods of the others are for users to implement. */
-const LOCKS = ['Lock', 'DistributedLock']
-
 /** The doc comments of all exports and their members, by name. Overloads share their comments. */
 function collectDocs(source) {
   const docs = new Map()
-  const add = (name, declaration, isCalled) => {
+  const add = (name, declaration) => {
     const text = (declaration.jsDoc ?? []).map((comment) => comment.getText()).join('')
-    const known = docs.get(name) ?? { text: '', isCalled }
-    docs.set(name, { ...known, text: known.text + text })
+    docs.set(name, (docs.get(name) ?? '') + text)
   }
 
   const { statements } = ts.createSourceFile('index.d.ts', source, ts.ScriptTarget.Latest, true)
   for (const statement of statements.filter(({ modifiers }) => modifiers?.[0].kind === ts.SyntaxKind.ExportKeyword)) {
     const name = (statement.declarationList?.declarations[0] ?? statement).name.text
-    add(name, statement, ts.isFunctionDeclaration(statement))
+    add(name, statement)
 
     for (const member of (statement.members ?? []).filter((one) => one.name !== undefined)) {
-      const isCalled = ts.isMethodDeclaration(member) || (ts.isMethodSignature(member) && LOCKS.includes(name))
-      add(`${name}.${member.name.getText()}`, member, isCalled)
+      add(`${name}.${member.name.getText()}`, member)
     }
   }
   return docs

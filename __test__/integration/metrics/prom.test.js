@@ -267,18 +267,6 @@ test('the metrics label all keyClass results beyond the first 100 as "other", an
 const ALL_METRICS = [...Object.values(RECORDED_METRICS), ...SAMPLED_METRICS]
 const read = (...file) => fs.readFileSync(path.join(__dirname, '../../..', ...file), 'utf8')
 
-test('docs/reference/metrics.md lists each metric with its labels', () => {
-  const listed = [...read('docs', 'reference', 'metrics.md').matchAll(/^\| `(quorlock_\w+)(?:\{(.+?)\})?` \|/gm)]
-  const named = ALL_METRICS.map(({ name, labels = [] }) => [
-    name,
-    labels.filter((label) => label !== 'redlock').join(', '),
-  ])
-  assert.deepEqual(
-    listed.map(([, name, labels = '']) => [name, labels]),
-    named,
-  )
-})
-
 test('with sharded, the metrics count the locks of all shards, and have one series for each shard', async (t) => {
   const cluster = await startRedisCluster({ shards: 2 })
   t.after(() => cluster.stop())

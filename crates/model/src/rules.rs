@@ -2,7 +2,6 @@
 //!
 //! Each rule is named by the sentence that it checks, which is quoted from `docs/explanation/guarantees.md` or from the
 //! safety arguments in the core's `redlock/mod.rs` and `held/transfer.rs`.
-//! `__test__/cargo/model-checker.test.js` verifies the quotations.
 
 use quorlock_core::{LockId, RoundRule};
 
