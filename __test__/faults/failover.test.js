@@ -33,7 +33,6 @@ const load = createRequire(path.join(__dirname, '../../testbed/packages/package.
 
 enableRestartGuard()
 const Redis = load('ioredis')
-const { createCluster } = load('redis')
 
 const skipTls =
   (!process.env.CI && !hasTls() && 'the server was built without TLS') ||
@@ -429,7 +428,7 @@ describe('locking on a Redis Cluster', SIDE_BY_SIDE, () => {
 
   test("a waiting call is notified of a release after the lock's hash slot has moved to another server", async (t) => {
     const { servers, hosts } = await startSharded(t)
-    const nodes = [createCluster({ rootNodes: hosts.map((socket) => ({ socket })) })]
+    const nodes = [{ cluster: hosts }]
     const [holder, waiter] = await Promise.all(
       [{}, AS_OTHER_PROCESS].map((more) => connectRedlock(t, nodes, { keyPrefix: PREFIX, ...more })),
     )

@@ -19,12 +19,9 @@ import { ACCEPTED_TLS_OPTIONS, SOCKET_TUNING_OPTIONS } from './tls'
 /** The properties that we read from a client. We depend on neither library, so we cannot use their types. */
 export interface ForeignClient {
   connect(): unknown
-  duplicate(): ForeignClient
   options?: UnknownObject
   /** The first servers of an ioredis cluster. */
   startupNodes?: unknown
-  /** The options of a node-redis cluster, from version 5 on. */
-  _options?: UnknownObject
 }
 
 /** Our own node options, with values that have not been validated yet. */
@@ -44,15 +41,21 @@ export function isRedisClient(node: unknown): node is ForeignClient {
 export function fromClient(label: string, client: ForeignClient): TranslatedOptions {
   const { options, startupNodes } = client
 
-  if ('getSlotMaster' in client) return fromNodeRedisCluster(label, readNodeRedisClusterOptions(client))
+  if ('getSlotMaster' in client) {
+    const example = "{ cluster: [{ host: 'cluster-1', port: 6379 }], username, password, tls }"
+    throw invalidArgRedacted(
+      label,
+      `not come from createCluster() of node-redis, which keeps its settings private (write ${example} instead)`,
+    )
+  }
   if (options === undefined) {
     const expected =
-      'be a client of ioredis, or of node-redis by createClient({ url }) or createCluster (instead of ' +
+      'be a client of ioredis, or of node-redis by createClient({ url }) (instead of ' +
       "createSentinel, write { sentinels: [{ host, port }], group: 'mymaster' })"
     throw invalidArgType(label, expected, client)
   }
 
-  if ('isOpen' in client) return fromNodeRedisClient(label, options)
+  if ('isOpen' in client) return fromNodeRedis(label, options)
   if (!('defineCommand' in client)) return fromPlainObject(`${label}.options`, options) // we know only its options
   return startupNodes === undefined ? fromIoredis(label, options) : fromIoredisCluster(label, startupNodes, options)
 }
@@ -64,7 +67,7 @@ export function fromClient(label: string, client: ForeignClient): TranslatedOpti
 export function assertNoClientPrefix(nodes: unknown): void {
   const prefix = [nodes]
     .flat()
-    .map((node) => (isRedisClient(node) ? (node.options ?? node._options) : (node as UnknownObject))?.keyPrefix)
+    .map((node) => (isRedisClient(node) ? node.options : (node as UnknownObject))?.keyPrefix)
     .find(Boolean)
   if (prefix === undefined) return
 
@@ -239,8 +242,20 @@ function fromIoredisCluster(label: string, startupNodes: unknown, options: Unkno
   return {
     cluster: seeds.map((seed) => readHostAndPort(seed, '127.0.0.1')),
     natMap: options.natMap,
-    ...getCommonSettings(label, settings, 'redisOptions'),
+    ...getCommonSettings(label, settings),
   }
+}
+
+/** We connect to all servers of a cluster in the same way, so the client must do so too. */
+function getCommonSettings(label: string, settings: UnknownObject[]): TranslatedOptions {
+  const [first = {}, ...others] = settings
+  for (const other of others) {
+    const name = Object.keys({ ...first, ...other }).find((name) => !isDeepStrictEqual(first[name], other[name]))
+    if (name !== undefined) {
+      throw invalidArgRedacted(label, `have the same ${name} for all servers of the cluster (give it in redisOptions)`)
+    }
+  }
+  return first
 }
 
 /** A seed is a port, a URL or options. ioredis ignores its database, and takes no TLS from the scheme of its URL. */
@@ -285,14 +300,6 @@ function isHarmlessLookup(hostname: string, dnsLookup: DnsLookup = dns.lookup): 
 
 // -- node-redis
 
-function fromNodeRedisClient(label: string, options: UnknownObject): TranslatedOptions {
-  const node = fromNodeRedis(label, options)
-  if (!node.host && !node.path) {
-    throw invalidArgRedacted(label, 'be a client that names its server, as in createClient({ url })')
-  }
-  return node
-}
-
 function fromNodeRedis(label: string, options: UnknownObject): TranslatedOptions {
   const url = parseNodeRedisUrl(`${label}.url`, options.url)
   const { tls, ...socket } = omitUnset(options.socket)
@@ -309,11 +316,15 @@ function fromNodeRedis(label: string, options: UnknownObject): TranslatedOptions
   const tlsOptions = omit(readTlsOptions(socket), ADDRESS_OPTIONS)
   if (!usesTls) validateKnownOptions(`${label}.socket`, tlsOptions, ACCEPTED_TLS_OPTIONS)
 
-  return {
+  const node: TranslatedOptions = {
     ...(path ? { path } : { ...readHostAndPort({ host, port }, 'localhost'), family }),
     ...readNodeRedisLogin(label, options, url),
     tls: usesTls ? tlsOptions : undefined,
   }
+  if (!node.host && !node.path) {
+    throw invalidArgRedacted(label, 'be a client that names its server, as in createClient({ url })')
+  }
+  return node
 }
 
 function parseNodeRedisUrl(label: string, url: unknown): UrlFields {
@@ -345,42 +356,6 @@ function readNodeRedisLogin(label: string, options: UnknownObject, url: UrlField
   return login
 }
 
-function readNodeRedisClusterOptions(client: ForeignClient): UnknownObject {
-  if (client._options !== undefined) return client._options
-
-  // Version 4 keeps its options private, but `duplicate` passes them to the constructor of the object's prototype. We
-  // replace that on a copy, which never connects, so the user's client is not changed.
-  function OptionsCatcher(options: UnknownObject): UnknownObject {
-    return { options }
-  }
-  const copy: ForeignClient = Object.setPrototypeOf(client.duplicate(), { constructor: OptionsCatcher })
-  return client.duplicate.call(copy).options ?? {}
-}
-
-function fromNodeRedisCluster(label: string, options: UnknownObject): TranslatedOptions {
-  const { nodeAddressMap } = options
-  if (typeof nodeAddressMap === 'function')
-    throw invalidArgType(`${label}.nodeAddressMap`, 'be an object', nodeAddressMap)
-
-  const defaults = omitUnset(options.defaults)
-  if (defaults.url) throw unsupportedError(label, 'defaults.url', 'name the servers in rootNodes')
-
-  const seeds = readList(`${label}.rootNodes`, options.rootNodes).map((entry, i) => {
-    const seed = validateObject(`${label}.rootNodes[${i}]`, entry, 'be an object like { url }')
-    const socket = { ...omitUnset(defaults.socket), ...(seed.socket as object) }
-    return fromNodeRedis(`${label}.rootNodes[${i}]`, { ...defaults, ...seed, socket })
-  })
-
-  // The client only asks its root nodes for the servers, and then connects to each server with the defaults alone.
-  const settings = [...seeds, fromNodeRedis(`${label}.defaults`, defaults)].map((one) => omit(one, ['host', 'port']))
-
-  return {
-    cluster: seeds.map(({ host, port }) => ({ host, port })),
-    natMap: nodeAddressMap,
-    ...getCommonSettings(label, settings, 'defaults'),
-  }
-}
-
 // -- Both libraries
 
 const ADDRESS_OPTIONS = ['host', 'port', 'path', 'family']
@@ -403,21 +378,6 @@ function readLogin({ username, password, db }: UnknownObject): TranslatedOptions
 /** The library's default host applies only beside a port. Without either, we have not found the address. */
 function readHostAndPort({ host, port }: UnknownObject, defaultHost: string): TranslatedOptions {
   return port ? { host: host ?? defaultHost, port: Number(port) } : { host }
-}
-
-/** We connect to all servers of a cluster in the same way, so the client must do so too. */
-function getCommonSettings(label: string, settings: UnknownObject[], defaultsName: string): TranslatedOptions {
-  const [first = {}, ...others] = settings
-  for (const other of others) {
-    const name = Object.keys({ ...first, ...other }).find((name) => !isDeepStrictEqual(first[name], other[name]))
-    if (name !== undefined) {
-      throw invalidArgRedacted(
-        label,
-        `have the same ${name} for all servers of the cluster (give it in ${defaultsName})`,
-      )
-    }
-  }
-  return first
 }
 
 function readList(label: string, value: unknown): unknown[] {

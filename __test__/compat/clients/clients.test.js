@@ -14,7 +14,7 @@ const { RedisServer } = require('../../../testbed/redis-server')
 
 const load = createRequire(path.join(__dirname, '../../../testbed/packages/package.json'))
 const Redis = load('ioredis')
-const { createClient, createCluster, createSentinel } = load('redis')
+const { createClient, createSentinel } = load('redis')
 const { Queue, Worker } = load('bullmq')
 
 const idle = { lazyConnect: true }
@@ -57,7 +57,7 @@ test('quorlock takes the Sentinel addresses, credentials and TLS settings from a
   assert.deepEqual(native({ enableTLSForSentinelMode: true }).tls, secure)
 })
 
-test('quorlock takes the server addresses and credentials from a Redis Cluster client', () => {
+test('quorlock takes the server addresses and credentials from an ioredis Cluster client', () => {
   const [{ host, port }, ...seeds] = hosts
   const expected = { host, port, seeds, db: 0, natMap, ...auth, tls: secure }
   const dnsLookup = (name, done) => done(null, name)
@@ -67,11 +67,6 @@ test('quorlock takes the server addresses and credentials from a Redis Cluster c
       ...idle,
       natMap,
       redisOptions: { password: undefined, tls: { ca } },
-    }),
-    createCluster({
-      rootNodes: [{ url: 'rediss://a:7000' }, { socket: hosts[1] }],
-      defaults: { ...auth, socket: { tls: true, ca } },
-      nodeAddressMap: natMap,
     }),
   ]) {
     const { providerId, isProviderLazy, ...native } = parseNodes([client]).nodeConfigs[0]
@@ -138,7 +133,6 @@ for (const [what, client, message] of [
   ['dnsLookup', () => new Redis.Cluster(hosts, { ...idle, dnsLookup: (_, done) => done(null, '10.0.0.1') })],
   ['natMap', () => new Redis.Cluster(hosts, { ...idle, natMap: mapNothing })],
   ['natMap', () => new Redis({ ...idle, sentinels: hosts, name: 'mymaster', natMap: mapNothing })],
-  ['nodeAddressMap', () => createCluster({ rootNodes: [{ url: 'redis://a' }], nodeAddressMap: mapNothing })],
   ['role', () => new Redis({ ...idle, sentinels: hosts, name: 'mymaster', role: 'slave' })],
   ['createSentinel', () => createSentinel({ name: 'mymaster', sentinelRootNodes: hosts }), /write \{ sentinels: /],
 ]) {

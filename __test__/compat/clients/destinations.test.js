@@ -305,64 +305,22 @@ const NODE_REDIS_CLIENTS = [
   ],
 ]
 
-const NODE_REDIS_CLUSTERS = [
-  ['a URL', () => ({ rootNodes: [{ url: urlOf(at.cluster) }] })],
-  [
-    'both a URL and socket options',
-    () => ({ rootNodes: [{ url: urlOf(at.cluster), socket: { connectTimeout: 20_000 } }] }),
-  ],
-  ['a host and a port', () => ({ rootNodes: [{ socket: socketOf(at.cluster) }], defaults: ann })],
-  [
-    'a host in its defaults option',
-    () => ({ rootNodes: [{ socket: { port: at.cluster } }], defaults: { socket: { host } } }),
-  ],
-  [
-    'TLS',
-    () => ({ rootNodes: [{ url: secureUrlOf(at.secureCluster) }], defaults: { socket: secureSocket(), ...ann } }),
-  ],
-  [
-    'TLS for a root node but not in its defaults option',
-    () => ({ rootNodes: [{ url: secureUrlOf(1) }] }),
-    /same tls .* \(give it in defaults\)/,
-  ],
-  [
-    'a password for a root node but not in its defaults option',
-    () => ({ rootNodes: [{ url: urlOf(1, ':s3cret@') }] }),
-    /the same password/,
-  ],
-  [
-    'two different ports for one root node',
-    () => ({ rootNodes: [{ url: urlOf(1), socket: { port: 2 } }] }),
-    /the same port in its url/,
-  ],
-  ['a URL in its defaults option', () => ({ rootNodes: [{}], defaults: { url: urlOf(1) } }), /no option defaults\.url/],
-  ['a root node without an address', () => ({ rootNodes: [{ host, port: 1 }] }), /cluster\[0\]\.host must/],
-]
-
-function withNodeRedis(client, send) {
-  const connect = async (t) => {
-    await client.connect()
-    t.after(() => client.disconnect())
-    return (...command) => send(command)
-  }
-  return { node: client, connect }
-}
-
 function describeNodeRedis(name) {
   const { createClient, createCluster } = loadPeer(name)
 
-  describe('a client', () => {
-    testConfigurations('a node-redis client', NODE_REDIS_CLIENTS, (options) => {
-      const client = createClient(options)
-      return withNodeRedis(client, (command) => client.sendCommand(command))
-    })
+  testConfigurations('a node-redis client', NODE_REDIS_CLIENTS, (options) => {
+    const client = createClient(options)
+    const connect = async (t) => {
+      await client.connect()
+      t.after(() => client.disconnect())
+      return (...command) => client.sendCommand(command)
+    }
+    return { node: client, connect }
   })
 
-  describe('a cluster client', () => {
-    testConfigurations('a node-redis cluster client', NODE_REDIS_CLUSTERS, (options) => {
-      const cluster = createCluster(options)
-      return withNodeRedis(cluster, (command) => cluster.sendCommand('{locks}', false, command))
-    })
+  test('quorlock rejects a node-redis cluster client, and shows how to name the servers instead', () => {
+    const cluster = createCluster({ rootNodes: [{ url: urlOf(at.cluster) }], defaults: ann })
+    assertRefused(cluster, /createCluster\(\).*write \{ cluster: \[\{ host: /)
   })
 }
 
