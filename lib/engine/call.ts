@@ -3,6 +3,7 @@
 import type { LockRequest } from '../options/options'
 import type { AbortSignalLike, AbortSubscriber } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
+import type { ResolverOwner, Settle } from './resolvers'
 
 /** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
 export type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
@@ -12,17 +13,15 @@ export const OPERATION_NAMES = { acquire: 'lock', try: 'lock', connect: 'connect
 
 export type Operation = (typeof OPERATION_NAMES)[CallKind]
 
-export type Settle = (value: unknown) => void
-
 /** A call that waits for its completion. Its fields use `declare`, so that each is written only once. */
-export class Call implements AbortSubscriber {
+export class Call implements AbortSubscriber, ResolverOwner {
   declare readonly kind: CallKind
   /** Undefined only for `connect`. */
   declare readonly key: LockKey | undefined
   /** The TTL of the lock, or the timeout of `connect`, in milliseconds. */
   declare readonly ttl: number
-  declare readonly resolve: Settle
-  declare readonly reject: Settle
+  declare resolve: Settle
+  declare reject: Settle
   /** Null for a query. */
   declare readonly request: LockRequest | null
   /** Whether the call was already rejected by its signal or by `close()`, so that nobody awaits its completion. */
@@ -31,23 +30,19 @@ export class Call implements AbortSubscriber {
   declare startedAt: number
   declare signal: AbortSignalLike | null
 
-  constructor(
-    kind: CallKind,
-    key: LockKey | undefined,
-    ttl: number,
-    resolve: Settle,
-    reject: Settle,
-    request: LockRequest | null,
-  ) {
+  constructor(kind: CallKind, key: LockKey | undefined, ttl: number, request: LockRequest | null) {
     this.kind = kind
     this.key = key
     this.ttl = ttl
-    this.resolve = resolve
-    this.reject = reject
     this.request = request
     this.abandoned = false
     this.startedAt = 0
     this.signal = null
+  }
+
+  setResolvers(resolve: Settle, reject: Settle): void {
+    this.resolve = resolve
+    this.reject = reject
   }
 }
 

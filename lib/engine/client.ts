@@ -20,7 +20,7 @@ import { type Clock, now, sleep } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
 import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
-import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation, type Settle } from './call'
+import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation } from './call'
 import { type CompletionQueue, openCompletionQueue, type Recipient, type Route } from './completion-queue'
 import { startDebugLog } from './debug-log'
 import {
@@ -40,6 +40,7 @@ import { watchExit } from './exit'
 import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
 import type { RedisSource } from './redis-source'
+import { createPromise } from './resolvers'
 import { RunningLeases } from './running-leases'
 
 /** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
@@ -56,20 +57,6 @@ const REPLY_POLL_INTERVAL_MS = 2
 
 /** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff
-
-// `new Promise(captureResolvers)` leaves the promise's resolvers in these two variables, which is cheaper than a new
-// executor closure for every promise. Call `clearResolvers()` as soon as you have taken them, because they refer to the
-// promise, and would keep it and its lock from being garbage-collected.
-const noop = () => {}
-let capturedResolve: Settle = noop
-let capturedReject: Settle = noop
-
-const captureResolvers = (resolve: (value: never) => void, reject: Settle): void => {
-  capturedResolve = resolve as Settle
-  capturedReject = reject
-}
-
-const clearResolvers = (): void => captureResolvers(noop, noop)
 
 /**
  * Connects a Redlock to one native client, and issues its leases.
@@ -254,9 +241,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   ): Promise<T> {
     if (slot === NO_SLOT) return Promise.reject(panicError(OPERATION_NAMES[kind], key))
 
-    const promise = new Promise<T>(captureResolvers)
-    const call = new Call(kind, key, ttl, capturedResolve, capturedReject, request)
-    clearResolvers()
+    const call = new Call(kind, key, ttl, request)
+    const promise = createPromise<T>(call)
 
     this.#calls[slot] = call
     const signal = request?.signal
@@ -365,9 +351,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   #sendRelease(lease: NativeLease, send: (clientId: number, slot: number) => void): Promise<ReleaseOutcome> {
     const { slot } = lease
-    const promise = new Promise<ReleaseOutcome>(captureResolvers)
-    lease.beginRelease(promise, capturedResolve)
-    clearResolvers()
+    const promise = lease.beginRelease()
 
     this.#expectCompletion()
     try {

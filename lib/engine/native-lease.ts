@@ -7,6 +7,7 @@ import { Lease, type LeaseIssuer, type ReleaseOutcome, type Transfer, toReleaseR
 import type { LockRequest, Settings } from '../options/options'
 import { createTicket, toTicketConfig } from '../storage/ticket'
 import type { ReleaseResult, Vote } from '../types'
+import { createPromise, type ResolverOwner, type Settle } from './resolvers'
 
 const UINT32_RANGE = 2 ** 32
 
@@ -23,7 +24,7 @@ export interface NativeLeaseIssuer extends LeaseIssuer {
 }
 
 /** One of these is created for every acquisition, so the constructor only copies numbers. */
-export class NativeLease extends Lease {
+export class NativeLease extends Lease implements ResolverOwner {
   /** The number by which the engine knows the call that acquired the lock. */
   declare readonly slot: number
   declare readonly permit: number
@@ -70,9 +71,13 @@ export class NativeLease extends Lease {
     if (isNewLoss) this.reportLoss(reason)
   }
 
-  /** Records that the client is sending a release, whose promise {@link finishRelease} resolves. */
-  beginRelease(promise: Promise<ReleaseOutcome>, resolve: (outcome: ReleaseOutcome) => void): void {
-    this.#sentRelease = promise
+  /** Records that the client is sending a release, and returns the promise that {@link finishRelease} resolves. */
+  beginRelease(): Promise<ReleaseOutcome> {
+    this.#sentRelease = createPromise(this)
+    return this.#sentRelease
+  }
+
+  setResolvers(resolve: Settle): void {
     this.#resolveRelease = resolve
   }
 
