@@ -42,6 +42,7 @@ import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } fr
 import type { RedisSource } from './redis-source'
 import { createPromise } from './resolvers'
 import { RunningLeases } from './running-leases'
+import { Slots } from './slots'
 
 /** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
@@ -61,15 +62,10 @@ const NO_SLOT = 0xffffffff
 /**
  * Connects a Redlock to one native client, and issues its leases.
  *
- * The addon answers every call at once with a *slot*, a small integer by which it refers to the call from then on. The
- * waiting call is stored in `calls[slot]`, and once it is granted, its lease is stored in `leases[slot]`. The addon
- * reuses a slot after the call's final completion, but not before the details of that completion have been taken.
+ * It sends each call to the addon, keeps it in its `Slots`, and settles it when its completion arrives.
  *
  * Calls are only queued at first. One flush at the end of the event loop's turn then sends them all, so that separate
  * HTTP requests share their wake-ups and packets.
- *
- * The client counts the completions that it still expects in `route.pending`. That count keeps the event loop alive and
- * tells `close()` when it may disconnect, so every `#expectCompletion()` needs exactly one `#completionArrived()`.
  */
 export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   declare readonly settings: Settings
@@ -85,10 +81,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   readonly #completionQueue: CompletionQueue
   readonly #route: Route
 
-  #calls: (Call | undefined)[] = []
-  readonly #leases: (NativeLease | undefined)[] = []
-  /** The number of granted locks whose release has not completed, even if their caller has gone. */
-  #heldCount = 0
+  readonly #slots = new Slots()
   /**
    * The leases whose `withLock` callback is running. This also protects the call from garbage collection: if the
    * callback waits only for `lock.signal`, nothing else refers to the lock or to the call.
@@ -244,7 +237,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const call = new Call(kind, key, ttl, request)
     const promise = createPromise<T>(call)
 
-    this.#calls[slot] = call
+    this.#slots.calls.set(slot, call)
     const signal = request?.signal
     if (signal) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
     this.#expectCompletion()
@@ -258,10 +251,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     createError: (operation: Operation, key: LockKey | undefined) => Error,
     isExempt?: (call: Call) => boolean,
   ): void {
-    this.#calls.forEach((call, slot) => {
-      if (call === undefined || call.abandoned || isExempt?.(call)) return
+    for (const [slot, call] of this.#slots.calls) {
+      if (call.abandoned || isExempt?.(call)) continue
       this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
-    })
+    }
   }
 
   /**
@@ -282,7 +275,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
     this.#nativeClient.cancel(slot)
     // A query holds nothing on the nodes, so close() need not wait for its completion.
-    if (isQuery(call)) this.#completionArrived()
+    if (isQuery(call)) {
+      this.#slots.calls.take(slot)
+      this.#onProgress?.()
+    }
     this.#scheduleFlush()
   }
 
@@ -294,7 +290,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const slots = [key].flat().map((name) => this.#nativeClient.holder(name, shared))
 
     return slots.find((slot): slot is number => {
-      const lease = slot === null ? undefined : this.#leases[slot]
+      const lease = slot === null ? undefined : this.#slots.leases.get(slot)
       return lease?.isHeld === true && (id === undefined || lease.id === id)
     })
   }
@@ -328,10 +324,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#completionQueue.collectNow()
   }
 
-  extend(slot: number, ttl: number): void {
+  extend(lease: NativeLease, ttl: number): void {
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
 
-    this.#nativeClient.extend(slot, ttl)
+    this.#nativeClient.extend(lease.slot, ttl)
+    this.#slots.extending.set(lease.slot, lease)
     this.#expectCompletion()
   }
 
@@ -353,6 +350,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const { slot } = lease
     const promise = lease.beginRelease()
 
+    this.#slots.releasing.set(slot, lease)
     this.#expectCompletion()
     try {
       send(this.#id, slot)
@@ -360,6 +358,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       // Throwing would replace the result of the user's callback.
       warnInternal('a lock could not be released', error)
       this.#handleReleased(slot, 'unknown')
+      this.#onProgress?.()
     }
     return promise
   }
@@ -407,37 +406,29 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       default:
         throw new Error(`unknown kind of record ${kind satisfies never}`)
     }
+    this.#onProgress?.()
   }
 
   #handleGranted(slot: number, fields: Int32Array, offset: number): void {
     // Only a call for a lock is ever granted, and it stays in its slot until now.
-    const call = this.#calls[slot] as Call & { request: LockRequest }
-    this.#calls[slot] = undefined
-    this.#heldCount += 1
-    this.#completionArrived()
+    const call = this.#slots.calls.take(slot) as Call & { request: LockRequest }
     if (call.signal !== null) stopListeningForAbort(call)
 
     const lease = new NativeLease(this, call.request, fields, offset)
-    this.#leases[slot] = lease
+    this.#slots.leases.set(slot, lease)
     call.resolve(lease)
   }
 
   #handleReleased(slot: number, outcome: ReleaseOutcome): void {
-    const lease = this.#leases[slot]
-    this.#leases[slot] = undefined
-    this.#heldCount -= 1
-
-    if (lease !== undefined) {
-      // This is the slot's final completion, so an extension in flight will not get one of its own.
-      if (lease.isExtending) this.#completionArrived()
-      lease.finishRelease(outcome)
-    }
-    this.#completionArrived()
+    // This is the slot's final completion, so an extension in flight will not get one of its own.
+    this.#slots.extending.take(slot)
+    this.#slots.releasing.take(slot)
+    this.#slots.leases.take(slot)?.finishRelease(outcome)
   }
 
   #handleUnconfirmedTransfer(slot: number): void {
     const { votes } = takeDetail(this.#nativeClient, slot)
-    const lease = this.#leases[slot]
+    const lease = this.#slots.leases.get(slot)
     if (lease !== undefined) lease.transferVotes = decodeVotes(votes, this.names)
 
     this.#handleReleased(slot, 'unknown')
@@ -445,13 +436,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   /** Handles the final completion of a call that ends without a lock. */
   #finishCall(slot: number, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
-    const call = this.#calls[slot]
-    this.#calls[slot] = undefined
-    if (call === undefined) return
-
-    const isAlreadyCounted = isQuery(call) && call.abandoned // by #abandonCall()
-    if (!isAlreadyCounted) this.#completionArrived()
-    if (call.abandoned) return
+    const call = this.#slots.calls.take(slot)
+    if (call === undefined || call.abandoned) return
 
     stopListeningForAbort(call)
     this.#settleCall(call, kind, detail)
@@ -473,16 +459,15 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   /** `ttl` is null if the extension failed. */
   #finishExtension(slot: number, ttl: number | null): void {
-    const lease = this.#leases[slot]
-    if (lease === undefined || !lease.isExtending) return
+    const lease = this.#slots.extending.take(slot)
+    if (lease === undefined) return
 
-    this.#completionArrived()
     if (ttl === null) lease.failExtension()
     else lease.finishExtension(ttl)
   }
 
   #handleLost(slot: number, reason: LostReason): void {
-    const lease = this.#leases[slot]
+    const lease = this.#slots.leases.get(slot)
     if (lease === undefined) return
 
     // After a release, the engine may already have given the slot to another call, whose details we must not take.
@@ -496,7 +481,6 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       // the longer TTL of an earlier holder. The holder is informed first, since the release lets the next one in.
       lease.releaseInStore()
     })
-    if (this.#onProgress !== null) this.#onProgress()
   }
 
   /** Reports are handled after the current batch of completions, because handling them runs user code. */
@@ -514,18 +498,14 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    */
   #handlePanic(message: string): void {
     const lostLeases: NativeLease[] = []
-    for (const lease of this.#leases.splice(0)) {
-      if (lease === undefined) continue
-
+    for (const lease of this.#slots.leases.takeAll()) {
       if (!lease.isReleased && lease.markLost('broken', NO_VOTES)) lostLeases.push(lease)
       lease.release()
       lease.finishRelease('unknown')
     }
 
     this.#rejectCalls(panicError)
-    this.#calls = []
-    this.#heldCount = 0
-    this.#route.pending = 0
+    this.#slots.clear()
     this.#onProgress?.()
 
     const hint = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
@@ -541,19 +521,17 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   /** An idle client that holds locks must not be garbage-collected, unless it belongs to a test. */
   get isCollectable(): boolean {
-    return this.#usesFakeCluster || this.#heldCount === 0
+    return this.#usesFakeCluster || this.#slots.leases.isEmpty
   }
 
   limitWaits(limitMs: number): void {
     this.#waitLimitMs = limitMs
-    for (const [slot, call] of this.#calls.entries()) {
-      if (call !== undefined) this.#limitWait(slot, call, limitMs)
-    }
+    for (const [slot, call] of this.#slots.calls) this.#limitWait(slot, call, limitMs)
   }
 
   #limitWait(slot: number, call: Call, limitMs: number): void {
     const waitingCall = {
-      hasEnded: () => this.#calls[slot] !== call,
+      hasEnded: () => this.#slots.calls.get(slot) !== call,
       isBlocked: () => this.#nativeClient.isBlocked(slot),
       reject: () => this.#abandonCall(slot, call, waitLimitError(call.key)),
     }
@@ -579,9 +557,9 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const startedAt = this.#clock.now()
 
     await this.#waitForHolders(timeoutMs)
-    for (const lease of this.#leases) lease?.revoke()
+    for (const [, lease] of this.#slots.leases) lease.revoke()
 
-    const isSettled = () => this.#heldCount === 0 && this.#route.pending === 0
+    const isSettled = () => this.#slots.leases.isEmpty && !this.#slots.expectsCompletion
     const remainingMs = timeoutMs - (this.#clock.now() - startedAt)
     await this.#waitFor(isSettled, Math.max(remainingMs, 2 * nodeTimeout + RELEASE_GRACE_MS))
     if (this.#usesFakeCluster) return
@@ -602,14 +580,15 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     }
     this.#completionQueue.removeRoute(this.#route)
 
-    for (const lease of this.#leases.splice(0)) lease?.finishRelease('unknown')
-    for (const call of this.#calls.splice(0)) call?.reject(closedError('lock', call.key))
+    for (const lease of this.#slots.leases.takeAll()) lease.finishRelease('unknown')
+    for (const call of this.#slots.calls.takeAll()) call.reject(closedError('lock', call.key))
+    this.#slots.clear()
   }
 
   /** For `TestRedlock.reset()`: ends all calls and locks, but stays open. */
   reset(): void {
     this.#rejectCalls(resetError)
-    for (const lease of this.#leases) lease?.revoke()
+    for (const [, lease] of this.#slots.leases) lease.revoke()
   }
 
   shutDown(timeoutMs: number): void {
@@ -624,8 +603,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     let slot = 0
 
     return this.#waitFor(() => {
-      while (slot < this.#leases.length && !this.#leases[slot]?.isHeld) slot += 1
-      return slot >= this.#leases.length && !this.#hasRunningCallback()
+      while (slot < this.#slots.leases.end && !this.#slots.leases.get(slot)?.isHeld) slot += 1
+      return slot >= this.#slots.leases.end && !this.#hasRunningCallback()
     }, timeoutMs)
   }
 
@@ -655,19 +634,16 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     })
   }
 
-  // -- Flushing, and counting what is in flight
+  // -- Flushing
 
-  #expectCompletion(): void {
-    this.#scheduleFlush()
-
-    const route = this.#route
-    route.pending += 1
-    if (route.pending === 1) this.#completionQueue.retain(route, this)
+  get expectsCompletion(): boolean {
+    return this.#slots.expectsCompletion
   }
 
-  #completionArrived(): void {
-    this.#route.pending -= 1
-    if (this.#onProgress !== null) this.#onProgress()
+  /** Has the queued request sent, and keeps the client and the event loop alive until its completion arrives. */
+  #expectCompletion(): void {
+    this.#scheduleFlush()
+    this.#completionQueue.retain(this.#route, this)
   }
 
   #scheduleFlush(): void {

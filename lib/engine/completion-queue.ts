@@ -35,6 +35,8 @@ const RESOLVED = Promise.resolve()
 
 /** What the queue needs from a client. */
 export interface Recipient {
+  /** Whether the engine still owes the client a completion. */
+  readonly expectsCompletion: boolean
   /** Whether the client may be garbage-collected while it expects no completion. */
   readonly isCollectable: boolean
   /** Handles the completion that starts at `fields[offset]`. It must not run user code (see `afterBatch`). */
@@ -55,8 +57,6 @@ export class Route {
   declare client: Recipient | null
   /** Whether the route is in the queue's set of busy routes. */
   declare isBusy: boolean
-  /** How many completions the client still expects. */
-  declare pending: number
 
   constructor(id: number, client: Recipient, keepsAlive: boolean) {
     this.id = id
@@ -64,7 +64,11 @@ export class Route {
     this.weakClient = new WeakRef(client)
     this.client = client
     this.isBusy = false
-    this.pending = 0
+  }
+
+  /** Whether the client expects a completion. One that does is always referenced strongly. */
+  get isWaiting(): boolean {
+    return this.client?.expectsCompletion === true
   }
 }
 
@@ -126,7 +130,6 @@ export class CompletionQueue {
   removeRoute(route: Route): void {
     this.#routes.delete(route.id)
     route.client = null
-    route.pending = 0
     this.#scheduleIdleCheck()
   }
 
@@ -208,7 +211,7 @@ export class CompletionQueue {
 
   // -- Lifetimes
 
-  /** Keeps a client and the event loop alive. The client calls this when it begins to wait for a completion. */
+  /** Keeps a client and the event loop alive. The client calls this whenever it begins to wait for a completion. */
   retain(route: Route, client: Recipient): void {
     route.client = client
     if (!route.isBusy) this.#markBusy(route)
@@ -228,7 +231,7 @@ export class CompletionQueue {
     if (this.#microtasksUntilIdle > 0) return
 
     for (const route of this.#busyRoutes) {
-      if (route.pending === 0) {
+      if (!route.isWaiting) {
         this.#microtasksUntilIdle = IDLE_MICROTASKS
         RESOLVED.then(this.#runIdleCheck)
         return
@@ -249,7 +252,7 @@ export class CompletionQueue {
 
     let needsEventLoop = false
     for (const route of this.#busyRoutes) {
-      if (route.pending > 0) {
+      if (route.isWaiting) {
         needsEventLoop ||= route.keepsAlive
         route.client?.flush()
         continue

@@ -17,7 +17,7 @@ export interface NativeLeaseIssuer extends LeaseIssuer {
   toRedisKey(key: string): string
   remaining(slot: number): number
   poll(): void
-  extend(slot: number, ttl: number): void
+  extend(lease: NativeLease, ttl: number): void
   release(lease: NativeLease): Promise<ReleaseOutcome>
   holdForTtl(lease: NativeLease): Promise<ReleaseOutcome>
   transfer(lease: NativeLease, ticket: TicketConfig): Promise<ReleaseOutcome>
@@ -106,7 +106,7 @@ export class NativeLease extends Lease implements ResolverOwner {
   }
 
   protected extendInStore(ttl: number): void {
-    this.#client.extend(this.slot, ttl)
+    this.#client.extend(this, ttl)
   }
 
   protected getValidity(): number {
