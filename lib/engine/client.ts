@@ -7,20 +7,20 @@
 import type * as binding from '../../src/binding/binding'
 import { AcquireFlag, Field, type LossCode, RecordKind, type ReleaseCode } from '../../src/binding/binding'
 import { rejectWithAsyncStack } from '../errors/classes'
-import { closedError, panicError, resetError, startupError, waitLimitError, wrongTicketError } from '../errors/messages'
+import { closedError, panicError, resetError, startupError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
 import type { Grant } from '../lock/source'
-import { limitWait } from '../lock/wait-limit'
 import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
-import { type Clock, now, sleep } from '../runtime/clock'
+import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
 import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
 import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation } from './call'
+import { Closer, DEFAULT_CLOSE_TIMEOUT_MS } from './closer'
 import { type CompletionQueue, openCompletionQueue, type Recipient, type Route } from './completion-queue'
 import { startDebugLog } from './debug-log'
 import {
@@ -41,20 +41,7 @@ import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
 import type { RedisSource } from './redis-source'
 import { createPromise } from './resolvers'
-import { RunningLeases } from './running-leases'
 import { Slots } from './slots'
-
-/** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
-export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
-
-/**
- * The engine completes a release within `nodeTimeout`, and a transfer within twice that. `close()` waits this much longer
- * before it gives up.
- */
-const RELEASE_GRACE_MS = 1000
-
-/** How often `close()` checks whether the slowest nodes have replied. */
-const REPLY_POLL_INTERVAL_MS = 2
 
 /** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff
@@ -62,7 +49,8 @@ const NO_SLOT = 0xffffffff
 /**
  * Connects a Redlock to one native client, and issues its leases.
  *
- * It sends each call to the addon, keeps it in its `Slots`, and settles it when its completion arrives.
+ * It sends each call to the addon, keeps it in its `Slots`, and settles it when its completion arrives. The rules
+ * for shutting down are in its `Closer`.
  *
  * Calls are only queued at first. One flush at the end of the event loop's turn then sends them all, so that separate
  * HTTP requests share their wake-ups and packets.
@@ -82,20 +70,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   readonly #route: Route
 
   readonly #slots = new Slots()
-  /**
-   * The leases whose `withLock` callback is running. This also protects the call from garbage collection: if the
-   * callback waits only for `lock.signal`, nothing else refers to the lock or to the call.
-   */
-  readonly #running = new RunningLeases()
-
-  /** Null until the application begins to shut down. */
-  #waitLimitMs: number | null = null
-  /** Whether the client has been drained, so that it grants no more locks. */
-  #isDraining = false
-  /** Whether the client has disconnected. */
-  #isClosed = false
-  /** Set while `close()` waits, and called whenever a completion arrives or a lock ends. */
-  #onProgress: (() => void) | null = null
+  readonly #closer: Closer
 
   #isFlushScheduled = false
   /** All calls of a turn share this start time, because reading the clock for each call would be too slow. */
@@ -117,6 +92,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#native = native
     this.#nativeClient = openNativeClient(native, settings, completionQueue)
     this.#id = this.#nativeClient.id
+    this.#closer = new Closer(this, this.#nativeClient, this.#slots)
     this.#route = completionQueue.addRoute(this.#id, this, !this.#usesFakeCluster)
     this.#handleReport = createReportHandler(settings, this.#nativeClient, nodeListener, {
       onStateChange: () => emitter.reportPartitionChange(this),
@@ -170,7 +146,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   heldLocks(): HeldLock[] {
-    return this.#finalStats === null ? this.#nativeClient.locks() : []
+    return this.isClosed ? [] : this.#nativeClient.locks()
   }
 
   probeWrites(): void {
@@ -187,7 +163,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (ticket !== undefined && !isTicketFor(ticket, this.toRedisKey(key as string))) {
       return Promise.reject(wrongTicketError(key))
     }
-    if (this.#isDraining && !this.#mayDiscardTicket(request)) return Promise.reject(closedError('lock', key))
+    if (!this.#closer.admits(request)) return Promise.reject(closedError('lock', key))
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
 
@@ -239,35 +215,21 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
     this.#slots.calls.set(slot, call)
     const signal = request?.signal
-    if (signal) listenForAbort(signal, call, () => this.#abandonCall(slot, call, getAbortReason(signal)))
+    if (signal) listenForAbort(signal, call, () => this.abandonCall(slot, call, getAbortReason(signal)))
     this.#expectCompletion()
     call.startedAt = this.#turnStartedAt
-    if (this.#waitLimitMs !== null) this.#limitWait(slot, call, this.#waitLimitMs)
+    this.#closer.onCall(slot, call)
     return promise
   }
 
-  /** Rejects all waiting calls that are not exempt. */
-  #rejectCalls(
-    createError: (operation: Operation, key: LockKey | undefined) => Error,
-    isExempt?: (call: Call) => boolean,
-  ): void {
+  #rejectCalls(createError: (operation: Operation, key: LockKey | undefined) => Error): void {
     for (const [slot, call] of this.#slots.calls) {
-      if (call.abandoned || isExempt?.(call)) continue
-      this.#abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
+      this.abandonCall(slot, call, createError(OPERATION_NAMES[call.kind], call.key))
     }
   }
 
-  /**
-   * Whether the call has a ticket for a key that a running callback has transferred. `close()` waits for such a callback,
-   * which must be able to take back a ticket that it could not send.
-   */
-  #mayDiscardTicket({ key, holdOptions }: LockRequest): boolean {
-    if (holdOptions.ticket === undefined || this.#isClosed) return false
-    return this.#running.some((lease) => lease.isTransferred && lease.key === key)
-  }
-
   /** Rejects a call at once. The engine then releases whatever the nodes have granted to it, and frees the slot. */
-  #abandonCall(slot: number, call: Call, reason: unknown): void {
+  abandonCall(slot: number, call: Call, reason: unknown): void {
     if (call.abandoned) return
     call.abandoned = true
     stopListeningForAbort(call)
@@ -277,7 +239,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     // A query holds nothing on the nodes, so close() need not wait for its completion.
     if (isQuery(call)) {
       this.#slots.calls.take(slot)
-      this.#onProgress?.()
+      this.#closer.onProgress()
     }
     this.#scheduleFlush()
   }
@@ -306,13 +268,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   // -- Serving the leases (see NativeLease)
 
   onRunStart(lease: NativeLease): void {
-    this.#running.add(lease)
+    this.#closer.onRunStart(lease)
   }
 
   onRunEnd(lease: NativeLease): void {
-    this.#running.delete(lease)
-    // `close()` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
-    this.#onProgress?.()
+    this.#closer.onRunEnd(lease)
   }
 
   remaining(slot: number): number {
@@ -358,7 +318,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       // Throwing would replace the result of the user's callback.
       warnInternal('a lock could not be released', error)
       this.#handleReleased(slot, 'unknown')
-      this.#onProgress?.()
+      this.#closer.onProgress()
     }
     return promise
   }
@@ -406,7 +366,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       default:
         throw new Error(`unknown kind of record ${kind satisfies never}`)
     }
-    this.#onProgress?.()
+    this.#closer.onProgress()
   }
 
   #handleGranted(slot: number, fields: Int32Array, offset: number): void {
@@ -506,41 +466,30 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
     this.#rejectCalls(panicError)
     this.#slots.clear()
-    this.#onProgress?.()
+    this.#closer.onProgress()
 
     const hint = 'Its locks are lost. Create a new Redlock, and report this with what stderr says of the panic'
     this.emitter.warn('INTERNAL', `native code has panicked, which ends this Redlock: ${message}. ${hint}`)
     for (const lease of lostLeases) lease.reportLoss('broken')
   }
 
-  // -- Closing
+  // -- Closing (see Closer)
 
   get isDraining(): boolean {
-    return this.#isDraining
+    return this.#closer.isDraining
   }
 
-  /** An idle client that holds locks must not be garbage-collected, unless it belongs to a test. */
-  get isCollectable(): boolean {
-    return this.#usesFakeCluster || this.#slots.leases.isEmpty
+  /** Whether the client has disconnected. */
+  get isClosed(): boolean {
+    return this.#finalStats !== null
   }
 
   limitWaits(limitMs: number): void {
-    this.#waitLimitMs = limitMs
-    for (const [slot, call] of this.#slots.calls) this.#limitWait(slot, call, limitMs)
-  }
-
-  #limitWait(slot: number, call: Call, limitMs: number): void {
-    const waitingCall = {
-      hasEnded: () => this.#slots.calls.get(slot) !== call,
-      isBlocked: () => this.#nativeClient.isBlocked(slot),
-      reject: () => this.#abandonCall(slot, call, waitLimitError(call.key)),
-    }
-    limitWait(waitingCall, limitMs)
+    this.#closer.limitWaits(limitMs)
   }
 
   drain(): void {
-    this.#isDraining = true
-    this.#rejectCalls(closedError, ({ request }) => request !== null && this.#mayDiscardTicket(request))
+    this.#closer.drain()
   }
 
   async close({ timeout = DEFAULT_CLOSE_TIMEOUT_MS }: CloseOptions): Promise<void> {
@@ -551,28 +500,13 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     }
   }
 
-  /** Waits up to `timeoutMs` for the holders of a drained client, revokes their locks, and waits for the releases. */
-  async endLocks(timeoutMs: number): Promise<void> {
-    const { nodeTimeout } = this.settings.native
-    const startedAt = this.#clock.now()
-
-    await this.#waitForHolders(timeoutMs)
-    for (const [, lease] of this.#slots.leases) lease.revoke()
-
-    const isSettled = () => this.#slots.leases.isEmpty && !this.#slots.expectsCompletion
-    const remainingMs = timeoutMs - (this.#clock.now() - startedAt)
-    await this.#waitFor(isSettled, Math.max(remainingMs, 2 * nodeTimeout + RELEASE_GRACE_MS))
-    if (this.#usesFakeCluster) return
-
-    // A release completes as soon as a quorum has replied, so the other nodes may still be working on it.
-    const deadline = now() + nodeTimeout
-    while (!this.#nativeClient.isQuiet() && now() < deadline) await sleep(REPLY_POLL_INTERVAL_MS)
+  endLocks(timeoutMs: number): Promise<void> {
+    return this.#closer.endLocks(timeoutMs)
   }
 
   /** Ends the connections. Releases that are still in flight resolve with `'unknown'`. */
   disconnect(): void {
     this.#finalStats = toClosedStats(this.stats())
-    this.#isClosed = true
     try {
       this.#nativeClient.close()
     } catch (error) {
@@ -595,46 +529,12 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#nativeClient.shutdown(timeoutMs)
   }
 
-  /**
-   * Waits until no lock is held and no `withLock` callback is running. A drained client grants new locks only to such
-   * callbacks, so each check resumes at the slot where the previous one stopped, instead of scanning all slots again.
-   */
-  #waitForHolders(timeoutMs: number): Promise<void> {
-    let slot = 0
+  // -- Flushing, and staying alive (see CompletionQueue)
 
-    return this.#waitFor(() => {
-      while (slot < this.#slots.leases.end && !this.#slots.leases.get(slot)?.isHeld) slot += 1
-      return slot >= this.#slots.leases.end && !this.#hasRunningCallback()
-    }, timeoutMs)
+  /** An idle client that holds locks must not be garbage-collected, unless it belongs to a test. */
+  get isCollectable(): boolean {
+    return this.#usesFakeCluster || this.#slots.leases.isEmpty
   }
-
-  /**
-   * A callback whose lock was lost counts, because it may still be cleaning up. A callback that has released its lock
-   * itself does not, unless it has transferred the lock: a ticket that it fails to send would block the key.
-   */
-  #hasRunningCallback(): boolean {
-    return this.#running.some((lease) => !lease.isReleased || lease.isTransferred)
-  }
-
-  /** Resolves once `isDone()` is true, or after `timeoutMs`. The condition is checked after each completion or loss. */
-  #waitFor(isDone: () => boolean, timeoutMs: number): Promise<void> {
-    if (isDone()) return Promise.resolve()
-
-    return new Promise((resolve) => {
-      const finish = () => {
-        cancelTimer()
-        this.#onProgress = null
-        resolve()
-      }
-
-      const cancelTimer = this.#clock.after(timeoutMs, finish)
-      this.#onProgress = () => {
-        if (isDone()) finish()
-      }
-    })
-  }
-
-  // -- Flushing
 
   get expectsCompletion(): boolean {
     return this.#slots.expectsCompletion
@@ -658,7 +558,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (!this.#isFlushScheduled) return
 
     this.#isFlushScheduled = false
-    if (this.#isClosed) return
+    if (this.isClosed) return
 
     try {
       const hasCompletions = this.#native.flush(this.#id)
