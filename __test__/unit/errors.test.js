@@ -37,7 +37,12 @@ test('error.votes does not reveal the value of a Redis key unless a lock client 
   }
 })
 
-const contended = (votes, memory, isOwn) => errors.contendedError('k', { attempts: 1, votes, isOwn }, 3, memory)
+/** The error of a call for which the engine reports the holder that the first vote names. */
+function contended(votes, memory, isOwn) {
+  const holder = votes.find((vote) => vote.holder !== undefined)
+  return errors.contendedError('k', { attempts: 1, votes, holder, isOwn }, 3, memory)
+}
+
 const [granted, refused, faulted] = ['granted', 'refused', 'faulted'].map((vote) => ({ node: 'n0', vote }))
 
 test('isContention() is true only for errors that say that another caller is in the way', () => {
@@ -75,7 +80,7 @@ test('decodeVotes() marks a refusal with shared: true if the lock on that node i
 })
 
 test('the error for a key under a shared lock names the processes that share it', () => {
-  const text = (isOwn) => errors.contendedError('k', { attempts: 1, votes: sharing, isOwn }, 3).message
+  const text = (isOwn) => contended(sharing, undefined, isOwn).message
   const by = 'could not lock "k": shared by orders@pod-7f9c:17 on 3 of 3 nodes after 1 attempt'
   const votes = ' (n0 refused; n1 refused, shared by stock@pod-2a11:9; n2 refused, shared by 99999999)'
   assert.equal(text(), by + votes)

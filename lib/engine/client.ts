@@ -28,7 +28,6 @@ import {
   decodeInspections,
   decodeStats,
   type FailureKind,
-  markForeignData,
   NO_DETAIL,
   OUTCOMES_BY_CODE,
   type QueryResultKind,
@@ -404,8 +403,6 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
-    if (kind === RecordKind.Contended || kind === RecordKind.Undecided) markForeignData(detail, this.settings.native)
-
     if (kind === RecordKind.Contended && call.kind === 'try' && !detail.foreign) {
       call.resolve(null)
     } else if (kind === RecordKind.Connected) {

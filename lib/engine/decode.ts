@@ -3,7 +3,7 @@
 
 import type * as binding from '../../src/binding/binding'
 import { LossCode, RecordKind, ReleaseCode } from '../../src/binding/binding'
-import { markUnprovenOutage } from '../errors/classes'
+import { type LockError, markHolder, markUnprovenOutage } from '../errors/classes'
 import {
   closedError,
   connectTimeoutError,
@@ -14,14 +14,7 @@ import {
   unavailableError,
   undecidedError,
 } from '../errors/messages'
-import {
-  countLiveNodes,
-  countVotes,
-  decodeLocalHolder,
-  decodeVotes,
-  findMajorityHolder,
-  formatFault,
-} from '../errors/votes'
+import { countLiveNodes, countVotes, decodeHolder, decodeVotes, formatFault } from '../errors/votes'
 import type { ReleaseOutcome } from '../lock/lease'
 import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
@@ -91,13 +84,17 @@ export function takeDetail(nativeClient: binding.NativeClient, slot: number): bi
 
 /** Creates the error with which a failed call rejects. */
 export function decodeFailure(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
+  return markHolder(createError(client, call, kind, detail), decodeHolder(detail.holder)?.holder)
+}
+
+function createError(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): LockError {
   if (kind === RecordKind.Cancelled) return closedError('lock', call.key)
 
   const { names } = client
   const { native } = client.settings
   const { attempts, waitCause, hasYoungVoters, foreign, idTime } = detail
   const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
-  const votes = decodeVotes(detail.votes, names, call.key)
+  const votes = decodeVotes(detail.votes, names)
   const failure = { attempts, retryAfter, waitCause, hasYoungVoters, foreign, votes }
 
   if (kind === RecordKind.ConnectFailed) return connectTimeoutError(call.ttl, failure, names.length, native.quorum)
@@ -117,48 +114,16 @@ export function decodeFailure(client: ClientView, call: Call, kind: FailureKind,
   if (kind === RecordKind.Undecided && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
   if (hasTicket) return ticketLostError(key, failure)
 
-  const behind = detail.blocker?.kind
-  const localHolder = decodeLocalHolder(detail.blocker, key)
-  const { holder, shared } = localHolder ?? findMajorityHolder(votes) ?? {}
-  const isOwn = client.findSlot(key, shared ? undefined : holder, shared) !== undefined
+  const behind = detail.blocker
+  const holder = decodeHolder(detail.holder)
+  const isOwn = client.findSlot(key, holder?.shared ? undefined : holder?.holder, holder?.shared) !== undefined
   const waited = client.settings.clock.now() - call.startedAt
 
   // Blame the silent nodes only if none has refused. A holder that they named earlier is still the best explanation.
   if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
 
-  const contention = { ...failure, behind, localHolder, isOwn, idTime, waited }
+  const contention = { ...failure, behind, holder, isOwn, idTime, waited }
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.holdOptions)
-}
-
-/**
- * Lock libraries write ids, sometimes with names. None that we know of writes quotes, brackets, control characters or
- * binary data.
- */
-const DATA_CHARACTERS = /["{}[\]<>\p{Cc}\uFFFD]/u
-
-/**
- * Rewrites the votes of nodes on which the key holds application data, so that they say `NOT_A_LOCK`. If the other
- * nodes are too few for a quorum, the whole call is marked as `foreign`.
- *
- * The engine takes every string with an expiry for some client's lock. We overrule it only if the value looks like data
- * and also lives far longer than any lock may, because either sign alone could be a lock of another library.
- */
-export function markForeignData(detail: binding.CallDetail, { maxTtl, quorum }: binding.ClientConfig): void {
-  const dataVotes = detail.votes.filter((vote) => holdsData(vote, maxTtl))
-
-  for (const vote of dataVotes) {
-    vote.code = 'NOT_A_LOCK'
-    vote.message = 'the key holds data that outlives maxTtl'
-    delete vote.holder
-    delete vote.remaining
-  }
-
-  if (dataVotes.length > 0 && dataVotes.length > detail.votes.length - quorum) detail.foreign = true
-}
-
-function holdsData({ holder: value, remaining }: binding.VoteDetail, maxTtl: number): boolean {
-  if (value == null || remaining == null) return false
-  return remaining > 2 * maxTtl && DATA_CHARACTERS.test(value) && parseLockValue(value) === null
 }
 
 /** Matches the code at the start of an error if the server's own message, which follows it, repeats that code. */

@@ -227,7 +227,7 @@ export function isContention(error: unknown): error is Contention {
 
 const HOLDER_ID = Symbol.for('quorlock.holderId')
 
-/** Notes the id of the lock that was in the call's way. The votes lack it if that lock belongs to this process. */
+/** Notes the id of the lock that was in the call's way. Only the diagnostics channel shows it. */
 export function markHolder<E extends LockError>(error: E, id: string | undefined): E {
   return Object.defineProperty(error, HOLDER_ID, { value: id })
 }

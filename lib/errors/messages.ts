@@ -6,11 +6,12 @@
 // cause is known, and gives advice only if it fits every call that can get the message. Users search their logs for the
 // prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they are.
 
-import type { BlockerDetail, CallDetail } from '../../src/binding/binding'
+import type { CallDetail } from '../../src/binding/binding'
 import { computeHeldFor } from '../storage/lock-value'
 import type { LockKey, LostReason, Vote } from '../types'
 import { type ArgError, invalidArgRedacted } from './arguments'
 import {
+  getHolderId,
   LockContendedError,
   type LockError,
   LockLostError,
@@ -20,16 +21,7 @@ import {
   RedlockClosedError,
 } from './classes'
 import { quote, redactErrorMessage } from './describe'
-import {
-  countVotes,
-  FAULTS,
-  findMajorityHolder,
-  formatFault,
-  formatMode,
-  formatVotes,
-  type Holder,
-  isRevoked,
-} from './votes'
+import { countVotes, FAULTS, formatFault, formatMode, formatVotes, type Holder, isRevoked } from './votes'
 
 const MAX_SHOWN_KEYS = 3
 
@@ -66,9 +58,9 @@ export interface ContentionDetails extends FailureDetails {
   /** How long the call has waited, in milliseconds. */
   waited?: number | undefined
   /** Set if the call gave up behind another call of this process, without asking the nodes. */
-  behind?: BlockerDetail['kind'] | undefined
-  /** That other call, if it holds the lock. */
-  localHolder?: Holder | undefined
+  behind?: CallDetail['blocker']
+  /** The lock that was in the call's way. */
+  holder?: Holder | undefined
   /**
    * Whether the holder is a lock of the caller's own client. The holder's name cannot prove that, because a container
    * keeps its host name and process id when it restarts.
@@ -92,9 +84,9 @@ export function contendedError(
   memoryName?: string,
   { limit = 1, shared = false }: LockMode = {},
 ): LockContendedError {
-  const { attempts, foreign, votes, waited, behind, localHolder, isOwn, idTime, hasYoungVoters } = details
+  const { attempts, foreign, votes, waited, behind, isOwn, idTime, hasYoungVoters } = details
   const refusals = countVotes(votes, 'refused')
-  const holder = limit > 1 || foreign ? undefined : (localHolder ?? findMajorityHolder(votes))
+  const holder = limit > 1 || foreign ? undefined : details.holder
   const holdsData = foreign || (refusals > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refusals)
 
   let obstacle: string
@@ -117,8 +109,7 @@ export function contendedError(
 
   const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
 
-  const error = new LockContendedError(couldNotLock(key, explanation), { key, attempts, votes, foreign })
-  return markHolder(error, localHolder?.holder)
+  return new LockContendedError(couldNotLock(key, explanation), { key, attempts, votes, foreign })
 }
 
 function isExplainedRefusal({ vote, code, holder, remaining }: Vote): boolean {
@@ -303,7 +294,8 @@ export function fallbackFailedError(
 ): QuorumUnavailableError {
   const reason = redactErrorMessage(cause, causeMessage)
   const message = couldNotLock(key, `too few nodes are available, and the fallback has failed: ${reason}`)
-  return new QuorumUnavailableError(message, { key, attempts: outage.attempts, votes: outage.votes, cause })
+  const error = new QuorumUnavailableError(message, { key, attempts: outage.attempts, votes: outage.votes, cause })
+  return markHolder(error, getHolderId(outage))
 }
 
 // -- Lost locks

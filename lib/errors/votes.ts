@@ -1,9 +1,9 @@
 // The votes of the nodes, which explain why a call failed or a lock was lost. This file decodes the addon's votes into
-// the public `Vote`s that errors carry, draws conclusions from them, and formats them for messages.
+// the public `Vote`s that errors carry, counts them, and formats them for messages.
 
-import type { BlockerDetail, VoteDetail } from '../../src/binding/binding'
+import type { HolderDetail, VoteDetail } from '../../src/binding/binding'
 import { parseLockValue, REVOKED_ID } from '../storage/lock-value'
-import type { LockKey, Vote, VoteCode } from '../types'
+import type { Vote, VoteCode } from '../types'
 
 /** Who holds a key, as a vote names them. */
 export type Holder = Pick<Vote, 'heldBy' | 'key' | 'shared' | 'inTransit'> & { readonly holder: string }
@@ -40,53 +40,36 @@ const SHOWN_ID_CHARS = 8
  * Converts the addon's votes to public ones. A value that is not a lock's is left out, since it may be confidential.
  *
  * @param names the names of the nodes
- * @param requestedKey the key of the call. If there are several, each vote says which of them was refused.
  */
-export function decodeVotes(
-  details: readonly VoteDetail[],
-  names: readonly string[],
-  requestedKey?: LockKey,
-): readonly Vote[] {
-  const keys = sortByBytes(requestedKey)
-  return Object.freeze(details.map((detail) => decodeVote(detail, names, keys)))
+export function decodeVotes(details: readonly VoteDetail[], names: readonly string[]): readonly Vote[] {
+  return Object.freeze(details.map((detail) => decodeVote(detail, names)))
 }
 
-/** Returns the holder that a call has waited for in its own process, if it has. */
-export function decodeLocalHolder(blocker: BlockerDetail | undefined, requestedKey: LockKey): Holder | undefined {
-  return blocker?.kind === 'holder' ? (decodeHolder(blocker, sortByBytes(requestedKey)) as Holder) : undefined
-}
-
-/** The addon refers to the keys of a call by their index in this order. A single key needs no index. */
-function sortByBytes(key: LockKey | undefined): string[] {
-  if (!Array.isArray(key)) return []
-
-  return [...new Set(key)]
-    .map((name) => Buffer.from(name))
-    .sort(Buffer.compare)
-    .map(String)
+export function decodeHolder(detail: HolderDetail | undefined): Holder | undefined {
+  const fields = detail && decodeHolderFields(detail)
+  return fields?.holder === undefined ? undefined : { ...fields, holder: fields.holder }
 }
 
 type Writable<T> = { -readonly [Field in keyof T]: T[Field] }
 
-function decodeVote(detail: VoteDetail, names: readonly string[], keys: readonly string[]): Vote {
+function decodeVote(detail: VoteDetail, names: readonly string[]): Vote {
   const { code, message, remaining } = detail
 
   // The casts rely on the addon, which reports only valid indexes and known codes.
   const vote: Writable<Vote> = { node: names[detail.node] as string, vote: VOTE_KINDS[detail.vote] as Vote['vote'] }
   if (code != null) vote.code = code as VoteCode
   if (message != null) vote.message = message
-  Object.assign(vote, decodeHolder(detail, keys))
+  Object.assign(vote, decodeHolderFields(detail))
   if (remaining != null) vote.remaining = remaining
 
   return Object.freeze(vote)
 }
 
-function decodeHolder(detail: Pick<VoteDetail, 'holder' | 'key'>, keys: readonly string[]): Partial<Holder> {
+function decodeHolderFields(detail: Pick<VoteDetail, 'holder' | 'key'>): Partial<Holder> {
   const value = parseLockValue(detail.holder)
-  const key = keys.length > 1 && detail.key != null ? keys[detail.key] : undefined
 
   const holder: Writable<Partial<Holder>> = {}
-  if (key !== undefined) holder.key = key
+  if (detail.key != null) holder.key = detail.key
   if (value !== null) holder.holder = value.id
   if (value?.heldBy !== undefined) holder.heldBy = value.heldBy
   if (value !== null) holder.shared = value.shared ?? false
@@ -107,15 +90,6 @@ export function countVotes(votes: readonly Vote[], kind: Vote['vote'], code?: Vo
  */
 export function countLiveNodes(votes: readonly Vote[]): number {
   return votes.filter(({ vote, code }) => vote !== 'faulted' || code === 'CLUSTERDOWN').length
-}
-
-/** Returns the holder that is named most often, or undefined if no vote names one. */
-export function findMajorityHolder(votes: readonly Vote[] = NO_VOTES): Holder | undefined {
-  const named = votes.filter((vote): vote is Vote & Holder => vote.holder !== undefined)
-  if (named.length === 0) return undefined
-
-  const count = ({ holder }: Holder) => named.filter((vote) => vote.holder === holder).length
-  return named.reduce((best, vote) => (count(vote) > count(best) ? vote : best))
 }
 
 /** Whether an operator has force-released the lock. An id that a process wrote would have its name beside it. */

@@ -5,7 +5,6 @@
 
 import { type Channel, channel } from 'node:diagnostics_channel'
 import { getHolderId, isLockError, type LockError } from '../errors/classes'
-import { findMajorityHolder } from '../errors/votes'
 import { RESERVED_INFIX } from '../options/keys'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { now } from '../runtime/clock'
@@ -66,7 +65,7 @@ export class AcquireTrace {
   }
 
   #publishRefusal(outcome: AcquireOutcome, error: LockError): void {
-    const holder = getHolderId(error) ?? findMajorityHolder(error.votes)?.holder
+    const holder = getHolderId(error)
     this.#publish(outcome, { attempts: error.attempts, ...(holder !== undefined && { holder }) })
   }
 

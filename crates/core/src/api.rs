@@ -243,7 +243,7 @@ pub enum VoteReport {
     Refused {
         /// The value of a held key, which consists of the holder's lock id and the name of its process.
         holder: Option<Box<str>>,
-        /// The index of that key among the call's keys.
+        /// The index of that key in [`FailureReport::keys`].
         key: Option<usize>,
         /// The time until the last of the held keys expires.
         remaining: Option<Duration>,
@@ -260,6 +260,8 @@ pub enum VoteReport {
 /// The details from which the client builds the error of a failed call.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct FailureReport {
+    /// The keys of a failed acquire, to which the indexes in this report refer.
+    pub keys: Option<Keys>,
     /// The number of rounds that the call has begun.
     pub rounds: u32,
     /// The time until a quorum can vote again, if that is known.
@@ -268,6 +270,8 @@ pub struct FailureReport {
     pub wait_cause: Option<WaitCause>,
     /// The call ended while the process was still making its first connections, so the nodes may well be healthy.
     pub is_connecting: bool,
+    /// The lock that was in the call's way: the one in this process, or else the one that most nodes have named.
+    pub holder: Option<Holder>,
     /// Set if the call gave up behind another call of this process, without a round of its own.
     pub local_blocker: Option<LocalBlocker>,
     /// The call cannot acquire its keys because one of them holds something other than a lock.
@@ -278,16 +282,20 @@ pub struct FailureReport {
     pub votes: Vec<VoteReport>,
 }
 
+/// A lock that holds one of the keys of a failed call.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Holder {
+    /// The value of that key, as in [`VoteReport::Refused`].
+    pub value: Box<str>,
+    /// The index of that key in [`FailureReport::keys`].
+    pub key: Option<usize>,
+}
+
 /// The other call of this process that has kept a call from asking the nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LocalBlocker {
     /// That call holds one of the keys.
-    Holder {
-        /// The value of that key, as in [`VoteReport::Refused`].
-        value: Box<str>,
-        /// The index of that key among the failed call's keys.
-        key: Option<usize>,
-    },
+    Holder(Holder),
     /// That call waits for the shared holders of this process to finish, so no new reader may join them.
     Writer,
     /// That call is ahead in the local queue.
@@ -299,7 +307,7 @@ pub enum LocalBlocker {
 impl LocalBlocker {
     /// Whether the key is known to be held, whatever the state of the nodes.
     pub fn proves_holder(&self) -> bool {
-        matches!(self, Self::Holder { .. } | Self::Writer)
+        matches!(self, Self::Holder(_) | Self::Writer)
     }
 }
 

@@ -27,16 +27,26 @@ pub const SHARED_VALUE_SUFFIX: &str = " shared";
 /// Follows the id in the value of a key that is in transit. No process holds such a key, so the value names none.
 pub const TICKET_VALUE_SUFFIX: &str = " ticket";
 
-/// Whether a key's value is that of a shared lock: a lock id, optionally the name of a process, and the suffix. Anything
-/// else may be an application's data. On the nodes, `is_shared.lua` decides.
+/// Whether quorlock may have written this value for a lock or a ticket. Anything else may be an application's data.
+pub(crate) fn is_lock_value(value: &str) -> bool {
+    let without_suffix = value.strip_suffix(SHARED_VALUE_SUFFIX).or_else(|| value.strip_suffix(TICKET_VALUE_SUFFIX));
+    is_holder(without_suffix.unwrap_or(value))
+}
+
+/// Whether a key's value is that of a shared lock. On the nodes, `is_shared.lua` decides.
 pub(crate) fn is_shared_value(value: &str) -> bool {
+    value.strip_suffix(SHARED_VALUE_SUFFIX).is_some_and(is_holder)
+}
+
+/// Whether the text is a lock id, optionally followed by the name of a process.
+fn is_holder(text: &str) -> bool {
     let is_lock_id = |word: &str| word.len() == LOCK_ID_HEX_LEN && word.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_process = |word: &str| word.contains('@') && word.contains(':') && !word.contains(' ');
 
-    value.strip_suffix(SHARED_VALUE_SUFFIX).is_some_and(|holder| match holder.split_once(' ') {
+    match text.split_once(' ') {
         Some((id, process)) => is_lock_id(id) && is_process(process),
-        None => is_lock_id(holder),
-    })
+        None => is_lock_id(text),
+    }
 }
 
 impl LockId {

@@ -317,6 +317,9 @@ pub enum NotALockReason {
     WrongType,
     /// The value is a string that never expires.
     NoExpiry,
+    /// The value is a string that looks like data and lives far longer than a lock. That is only a likelihood, so it
+    /// appears in the report on a call that has already failed, and never in a [`KeyState`].
+    OutlivesMaxTtl,
 }
 
 impl fmt::Display for NotALockReason {
@@ -324,6 +327,7 @@ impl fmt::Display for NotALockReason {
         formatter.write_str(match self {
             Self::WrongType => "the key holds another type of value than a lock",
             Self::NoExpiry => "the key holds a text that never expires",
+            Self::OutlivesMaxTtl => "the key holds data that outlives maxTtl",
         })
     }
 }

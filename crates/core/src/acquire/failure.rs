@@ -1,15 +1,18 @@
 //! How an [`Acquisition`] gives up: which error it ends with, and the report on each node that the error shows.
 
 use alloc::borrow::Cow;
+use core::cmp::Reverse;
 use core::time::Duration;
 
 use super::{Acquisition, NextAction, Phase};
-use crate::api::{AcquireFailure, FailureReport, LocalBlocker, VoteReport};
+use crate::api::{AcquireFailure, FailureReport, Holder, LocalBlocker, VoteReport};
+use crate::config::Config;
 use crate::context::EngineContext;
+use crate::id::is_lock_value;
 use crate::keys::KeyMask;
 use crate::nodes::round_rule::RoundRule;
 use crate::prelude::*;
-use crate::protocol::KeyState;
+use crate::protocol::{KeyState, NotALockReason};
 use crate::redlock::tally::{FailedRound, Tally, TallyEntry};
 use crate::time::Instant;
 
@@ -90,7 +93,18 @@ impl Acquisition {
         let tally = self.tally_to_report(context);
         let config = context.config();
         let now = context.now();
-        let is_unavailable = self.failure_kind(context) == AcquireFailure::Unavailable;
+        let kind = self.failure_kind(context);
+
+        let mut votes = report_votes(&tally, now);
+        if matches!(kind, AcquireFailure::Contended | AcquireFailure::Undecided) {
+            votes.iter_mut().for_each(|vote| mark_long_lived_data(vote, config));
+        }
+        let holder = match &self.local_blocker {
+            Some(LocalBlocker::Holder(holder)) => Some(holder.clone()),
+            _ => find_most_named_holder(&votes),
+        };
+
+        let is_unavailable = kind == AcquireFailure::Unavailable;
         let retry_at = if is_unavailable {
             context.nodes().quorum_expected_at(config, self.params.guarded_ttl(), now)
         } else {
@@ -98,14 +112,17 @@ impl Acquisition {
         };
 
         FailureReport {
+            keys: Some(self.params.keys.clone()),
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.guarded_ttl(), now)),
             is_connecting: is_unavailable && context.is_first_connect_pending(),
+            holder,
             local_blocker: self.local_blocker.clone(),
-            is_not_a_lock: self.is_blocked_by_non_lock(context, &tally),
+            is_not_a_lock: self.is_blocked_by_non_lock(context, &tally)
+                || is_blocked_by_long_lived_data(&votes, config),
             has_young_voters: self.failed_rule() != RoundRule::Normal,
-            votes: report_votes(&tally, now),
+            votes,
         }
     }
 }
@@ -153,4 +170,75 @@ fn report_vote(vote: &TallyEntry, all_keys: KeyMask, now: Instant) -> VoteReport
     }
 
     VoteReport::Refused { holder, key, remaining, not_a_lock }
+}
+
+/// The lock that most nodes have named. Among equals, it is that of the earliest node.
+fn find_most_named_holder(votes: &[VoteReport]) -> Option<Holder> {
+    let holders = || {
+        votes.iter().filter_map(|vote| match vote {
+            VoteReport::Refused { holder: Some(value), key, .. } if is_lock_value(value) => Some((value, *key)),
+            _ => None,
+        })
+    };
+
+    let (value, key) =
+        holders().min_by_key(|(value, _)| Reverse(holders().filter(|(other, _)| other == value).count()))?;
+    Some(Holder { value: value.clone(), key })
+}
+
+/// Reports a refusal as caused by an application's data, such as a cache entry, if it most likely is.
+///
+/// While a call waits, it takes every string with an expiry for some client's lock. Its report says otherwise only if
+/// the value looks like data and also lives far longer than any lock may, because either sign alone could be a lock of
+/// another library.
+fn mark_long_lived_data(vote: &mut VoteReport, config: &Config) {
+    if let VoteReport::Refused { holder: Some(value), key, remaining: Some(remaining), .. } = vote
+        && *remaining > 2 * config.max_ttl
+        && looks_like_data(value)
+    {
+        let not_a_lock = Some(NotALockReason::OutlivesMaxTtl);
+        *vote = VoteReport::Refused { holder: None, key: *key, remaining: None, not_a_lock };
+    }
+}
+
+/// Lock libraries write ids, sometimes with names. None that we know of writes quotes, brackets, control characters or
+/// binary data.
+fn looks_like_data(value: &str) -> bool {
+    value.chars().any(|c| "\"{}[]<>".contains(c) || c.is_control() || c == char::REPLACEMENT_CHARACTER)
+}
+
+/// Whether some nodes have such data, and the other nodes that have voted are too few for a quorum.
+fn is_blocked_by_long_lived_data(votes: &[VoteReport], config: &Config) -> bool {
+    let has_data = |vote: &VoteReport| {
+        matches!(vote, VoteReport::Refused { not_a_lock: Some(NotALockReason::OutlivesMaxTtl), .. })
+    };
+    let other_voters = votes.iter().filter(|vote| !has_data(vote) && !matches!(vote, VoteReport::Pending));
+
+    votes.iter().any(has_data) && other_voters.count() < config.quorum
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused_by(value: &str) -> VoteReport {
+        VoteReport::Refused { holder: Some(value.into()), key: Some(0), remaining: None, not_a_lock: None }
+    }
+
+    #[test]
+    fn the_holder_is_the_lock_that_most_nodes_have_named() {
+        let first = &*format!("{} orders@pod-7f9c:17", "a".repeat(32));
+        let second = &*format!("{} ticket", "b".repeat(32));
+        let data = "a customer record";
+
+        for (values, expected) in [
+            ([first, second, second], Some(second)),
+            ([data, first, second], Some(first)),
+            ([data, data, second], Some(second)),
+            ([data, data, data], None),
+        ] {
+            let holder = find_most_named_holder(&values.map(refused_by));
+            assert_eq!(holder.as_ref().map(|holder| &*holder.value), expected, "{values:?}");
+        }
+    }
 }

@@ -4,7 +4,7 @@
 //! names the call that was in its way. It lists votes only if the nodes have cast them for an earlier waiter.
 
 use crate::acquire::Acquisition;
-use crate::api::{LocalBlocker, SlotIndex};
+use crate::api::{Holder, LocalBlocker, SlotIndex};
 use crate::engine::{Engine, SlotState};
 use crate::held::LocalLease;
 use crate::id::SHARED_VALUE_SUFFIX;
@@ -67,7 +67,7 @@ impl Engine {
         let value = lease.quorum_lease.lock().id().to_redis_value(process_name) + suffix;
         let key = wanted_keys.iter().position(|key| lease.call_keys.iter().any(|held_key| held_key == key));
 
-        LocalBlocker::Holder { value: value.into(), key }
+        LocalBlocker::Holder(Holder { value: value.into(), key })
     }
 
     /// The last failed round for the call's keys: that of the waiter ahead, or else the one that the local queue
