@@ -2,6 +2,7 @@
 // `listLocks()` use them to read what the nodes store, without disturbing the connections that carry locks.
 
 import type { Checkup, NativeAdmin, NodeConfig, NodeFailure } from '../../src/binding/binding'
+import { formatFault } from '../errors/faults'
 import { loadNative } from '../runtime/load-native'
 
 /** The name under which these connections appear in CLIENT LIST. */
@@ -16,7 +17,7 @@ export interface AdminConnection {
   admin?: NativeAdmin | undefined
   /** Why there is no `admin`. */
   error?: string | undefined
-  /** The same for programs, if the error came from the addon. */
+  /** The same for programs. */
   failure?: NodeFailure | undefined
 }
 
@@ -38,6 +39,10 @@ export type Reply = string | number | null | ErrorReply | Reply[]
 
 export interface ErrorReply {
   error: string
+  /** The code that users see for this error, as in a vote. */
+  code: string
+  /** Whether the ACL allows the command, but not for this key. */
+  isKeyDenied: boolean
 }
 
 /** The fields of a reply to INFO, by name. */
@@ -68,7 +73,7 @@ export async function connectNode(
   try {
     return { ...node, admin: await node.connect() }
   } catch (error) {
-    return { ...node, error: getFailureMessage(error), failure: getFailure(error) }
+    return { ...node, error: getFailureMessage(error), failure: toFailure(error) }
   }
 }
 
@@ -90,7 +95,7 @@ export async function send(node: AdminConnection, ...commands: Command[]): Promi
     // The connection has ended or the node hangs, so it gets no further commands.
     node.admin = undefined
     node.error = getFailureMessage(error)
-    node.failure = getFailure(error)
+    node.failure = toFailure(error)
     throw error
   }
 }
@@ -103,6 +108,23 @@ export function getFailureMessage(error: unknown): string {
 /** The details that the addon attaches to the error of a node. Other errors have none. */
 export function getFailure(error: unknown): NodeFailure | undefined {
   return (error as { failure?: NodeFailure }).failure
+}
+
+/** Like `getFailure`, but gives any other error the code `PROTOCOL`, so that its node still counts as failed. */
+export function toFailure(error: unknown): NodeFailure {
+  return getFailure(error) ?? { code: 'PROTOCOL', message: getFailureMessage(error), origin: 'server' }
+}
+
+/** Creates an error like those of the addon, for a failure that our own code has found. */
+export function createNodeError(code: string, message: string): Error {
+  const failure: NodeFailure = { code, message, origin: 'server' }
+  return Object.assign(new Error(formatFault(failure)), { failure })
+}
+
+/** Creates an error with the server's own words as its message. */
+export function createReplyError({ code, error: message }: ErrorReply): Error {
+  const failure: NodeFailure = { code, message, origin: 'server' }
+  return Object.assign(new Error(message), { failure })
 }
 
 export function isErrorReply(reply: Reply | undefined): reply is ErrorReply {

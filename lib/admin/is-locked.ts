@@ -2,6 +2,7 @@
 // connections, since it needs nothing more than `inspect`.
 
 import type { RedisSource } from '../engine/redis-source'
+import { getFault } from '../errors/faults'
 import { type FailedNode, formatKeys, noMajorityError } from '../errors/messages'
 import { loadNative } from '../runtime/load-native'
 import type { Inspection } from '../types'
@@ -25,9 +26,9 @@ export async function isLocked(
   let freeNodes = 0
   for (const index of names.keys()) {
     const inspections = byPermit.flatMap((byNode) => byNode[index] ?? [])
-    const fault = inspections.find(isFault)
+    const [failure] = inspections.flatMap(toFailedNode)
 
-    if (fault?.error !== undefined) failedNodes.push({ name: fault.node, error: fault.error })
+    if (failure !== undefined) failedNodes.push(failure)
     else if (inspections.length === limit && inspections.every(isFree)) freeNodes += 1
   }
 
@@ -37,9 +38,10 @@ export async function isLocked(
   return freeNodes <= names.length / 2
 }
 
-/** A node that reports other data under the key has replied, so that is not a fault. */
-function isFault({ error }: Inspection): boolean {
-  return error !== undefined && !error.startsWith('NOT_A_LOCK')
+/** A node that reports other data under the key has replied, so it has no fault. */
+function toFailedNode(inspection: Inspection): FailedNode[] {
+  const fault = getFault(inspection)
+  return fault === undefined ? [] : [{ name: inspection.node, fault }]
 }
 
 function isFree({ isHeld, error }: Inspection): boolean {

@@ -8,12 +8,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { NodeConfig } from '../../src/binding/binding'
 import { invalidArgValue } from '../errors/arguments'
+import type { Fault } from '../errors/faults'
 import { noMajorityError } from '../errors/messages'
 import { requestCredentials } from '../options/credentials'
 import type { Settings } from '../options/options'
 import { now, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
-import { KEY_PERMISSION_ERROR, TICK_INFIX } from '../storage/key-layout'
+import { TICK_INFIX } from '../storage/key-layout'
 import { computeHeldFor, type LockValue, parseLockValue } from '../storage/lock-value'
 import { getPartitionPrefix } from '../storage/partitions'
 import type { FoundLock } from '../types'
@@ -22,6 +23,8 @@ import {
   type AdminNode,
   type Command,
   connectNode,
+  createNodeError,
+  createReplyError,
   disconnect,
   getFailureMessage,
   isErrorReply,
@@ -30,6 +33,7 @@ import {
   type Reply,
   readServerTime,
   send,
+  toFailure,
 } from './connection'
 import { compileGlob, escapeGlob } from './glob'
 import { type Keyspace, openKeyspace, type Place } from './keyspace'
@@ -42,7 +46,7 @@ const SCAN_COUNT = 5000
 
 /** Ends a scan that would otherwise go on for ever. It is long enough for tens of millions of keys. */
 export const SCAN_TIMEOUT_MS = 600_000
-const SCAN_TIMEOUT_MESSAGE = `TIMEOUT the scan did not finish within ${SCAN_TIMEOUT_MS} ms`
+const SCAN_TIMEOUT: Fault = { code: 'TIMEOUT', message: `the scan did not finish within ${SCAN_TIMEOUT_MS} ms` }
 
 /**
  * Every lock has an expiry unless somebody has removed it, so the keys without one are nearly always other data. Their
@@ -106,6 +110,8 @@ export interface NodeScan {
   /** Whether the node is only one server of a cluster, whose other servers may have more locks. */
   isPart: boolean
   error: string | undefined
+  /** The same for programs. */
+  failure: Fault | undefined
 }
 
 /** Which keys to look for on the nodes of one place. */
@@ -143,7 +149,7 @@ export async function listLocks(settings: Settings, pattern: string): Promise<Fo
     const { locks, found } = await findLocks(keyspace, pattern)
     for (const scans of found) {
       assertMajority(
-        scans.map(({ node, error, isLimited }) => ({ name: node, error: isLimited ? SCAN_TIMEOUT_MESSAGE : error })),
+        scans.map(({ node, failure, isLimited }) => ({ name: node, failure: isLimited ? SCAN_TIMEOUT : failure })),
       )
     }
 
@@ -162,9 +168,11 @@ async function addCredentials(settings: Settings, config: NodeConfig, index: num
   const { credentials, failure } = await withTimeout(
     settings.native.connectTimeout,
     requestCredentials(providers, name),
-    'TIMEOUT the password or tls function has not answered',
-  )
-  if (failure !== undefined) throw new Error(`${failure.isTls ? 'TLS' : 'AUTH'} ${failure.reason}`)
+    'the password or tls function has not answered',
+  ).catch((timeout) => {
+    throw createNodeError('TIMEOUT', getFailureMessage(timeout))
+  })
+  if (failure !== undefined) throw createNodeError(failure.isTls ? 'TLS' : 'AUTH', failure.reason)
 
   const [password, tls, sentinelPassword] = credentials
   const result = { ...config }
@@ -182,8 +190,8 @@ async function addCredentials(settings: Settings, config: NodeConfig, index: num
   return result
 }
 
-function assertMajority(nodes: readonly { name: string; error?: string | undefined }[]): void {
-  const failedNodes = nodes.flatMap(({ name, error }) => (error === undefined ? [] : [{ name, error }]))
+function assertMajority(nodes: readonly { name: string; failure?: Fault | undefined }[]): void {
+  const failedNodes = nodes.flatMap(({ name, failure }) => (failure === undefined ? [] : [{ name, fault: failure }]))
   if (failedNodes.length >= nodes.length / 2) throw noMajorityError(failedNodes, nodes.length)
 }
 
@@ -247,6 +255,7 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
     skipsPersistentKeys: false,
     isPart: false,
     error: node.error,
+    failure: node.failure,
   }
   if (node.admin === undefined) return scan
 
@@ -280,7 +289,7 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
     // with ASK while the slot is moving and with MOVED afterwards.
     if (node.hasHashTag) await sendForEach(node, prefixes, (prefix) => ['PTTL', prefix + loadNative().PROBE_INFIX])
   } catch (error) {
-    return { ...scan, error: getFailureMessage(error) }
+    return { ...scan, error: getFailureMessage(error), failure: toFailure(error) }
   }
 
   return scan
@@ -295,7 +304,7 @@ async function* scanPages(node: AdminConnection, pattern: string): AsyncGenerato
     let cursor = '0'
     do {
       const [reply] = await send(node, ['SCAN', cursor, 'MATCH', match, 'COUNT', SCAN_COUNT, 'TYPE', 'string'])
-      if (isErrorReply(reply)) throw new Error(reply.error)
+      if (isErrorReply(reply)) throw createReplyError(reply)
 
       const [nextCursor, keys] = reply as [string, string[]]
       cursor = nextCursor
@@ -340,8 +349,8 @@ async function sendForEach<Item>(
   if (items.length === 0) return []
 
   const replies = await send(node, ...items.map(toCommand))
-  const failure = replies.filter(isErrorReply).find(({ error }) => !KEY_PERMISSION_ERROR.test(error))
-  if (failure !== undefined) throw new Error(failure.error)
+  const failure = replies.filter(isErrorReply).find(({ isKeyDenied }) => !isKeyDenied)
+  if (failure !== undefined) throw createReplyError(failure)
   return replies
 }
 

@@ -4,6 +4,7 @@
 import type * as binding from '../../src/binding/binding'
 import { LossCode, RecordKind, ReleaseCode } from '../../src/binding/binding'
 import { type LockError, markHolder, markUnprovenOutage } from '../errors/classes'
+import { setFault } from '../errors/faults'
 import {
   closedError,
   connectTimeoutError,
@@ -14,7 +15,7 @@ import {
   unavailableError,
   undecidedError,
 } from '../errors/messages'
-import { countLiveNodes, countVotes, decodeHolder, decodeVotes, formatFault } from '../errors/votes'
+import { countLiveNodes, countVotes, decodeHolder, decodeVotes } from '../errors/votes'
 import type { ReleaseOutcome } from '../lock/lease'
 import type { Settings } from '../options/options'
 import { warnInternal } from '../runtime/warnings'
@@ -126,15 +127,13 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.holdOptions)
 }
 
-/** Matches the code at the start of an error if the server's own message, which follows it, repeats that code. */
-const REPEATED_CODE = /^(\S+) (?=\1 )/
-
 export function decodeInspections(details: binding.InspectionDetail[], names: readonly string[]): Inspection[] {
-  return details.map(({ node, held, value, remaining, error }) => {
+  return details.map(({ node, held, value, remaining, notALock, failure }) => {
     const inspection: Inspection = { node: names[node] as string, isHeld: held, shared: false }
     if (value != null) Object.assign(inspection, parseLockValue(value) ?? { id: value })
     if (remaining != null) inspection.remaining = remaining
-    if (error != null) inspection.error = error.replace(REPEATED_CODE, '')
+    if (notALock != null) inspection.error = `NOT_A_LOCK ${notALock}`
+    if (failure != null) setFault(inspection, failure)
     return inspection
   })
 }
@@ -163,7 +162,7 @@ export function decodeStats(detail: binding.StatsDetail, { names, settings }: Cl
 
 function decodeNodeStats({ state, code, message, p50, p99 }: binding.NodeDetail, name: string): NodeStats {
   const stats: NodeStats = { name, state: state as NodeStats['state'], rtt: { p50, p99 } }
-  if (code != null || message != null) stats.error = formatFault({ code, message })
+  if (code != null && message != null) setFault(stats, { code, message })
   return stats
 }
 

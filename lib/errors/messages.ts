@@ -8,7 +8,7 @@
 
 import type { CallDetail } from '../../src/binding/binding'
 import { computeHeldFor } from '../storage/lock-value'
-import type { LockKey, LostReason, Vote } from '../types'
+import type { LockKey, LostReason, Vote, VoteCode } from '../types'
 import { type ArgError, invalidArgRedacted } from './arguments'
 import {
   getHolderId,
@@ -21,7 +21,8 @@ import {
   RedlockClosedError,
 } from './classes'
 import { quote, redactErrorMessage } from './describe'
-import { countVotes, FAULTS, formatFault, formatMode, formatVotes, type Holder, isRevoked } from './votes'
+import { type Fault, formatFault } from './faults'
+import { countVotes, formatMode, formatVotes, type Holder, isRevoked } from './votes'
 
 const MAX_SHOWN_KEYS = 3
 
@@ -249,8 +250,7 @@ export function lostBeforeUseError(key: LockKey, attempts: number): QuorumUnavai
 
 export interface FailedNode {
   name: string
-  /** Begins with the code of the fault, as in `CONNECT connection refused`. */
-  error: string
+  fault: Fault
 }
 
 /** For operations that need replies from a majority of the nodes, and have no votes from the addon to report. */
@@ -269,10 +269,8 @@ export function noMajorityError(
   return new QuorumUnavailableError(`could not ${operation}: ${explanation}`, { votes })
 }
 
-function toFaultedVote({ name, error }: FailedNode): Vote {
-  const code = FAULTS.find((fault) => error.startsWith(`${fault} `))
-  const message = code === undefined ? error : error.slice(code.length + 1)
-  return Object.freeze({ node: name, vote: 'faulted', code: code ?? 'PROTOCOL', message })
+function toFaultedVote({ name, fault }: FailedNode): Vote {
+  return Object.freeze({ node: name, vote: 'faulted', code: fault.code as VoteCode, message: fault.message })
 }
 
 /** The system has run out of file descriptors or threads, so no node can be reached. */

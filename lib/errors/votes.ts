@@ -4,29 +4,12 @@
 import type { HolderDetail, VoteDetail } from '../../src/binding/binding'
 import { parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import type { Vote, VoteCode } from '../types'
+import { formatFault } from './faults'
 
 /** Who holds a key, as a vote names them. */
 export type Holder = Pick<Vote, 'heldBy' | 'key' | 'shared' | 'inTransit'> & { readonly holder: string }
 
 export const NO_VOTES: readonly Vote[] = Object.freeze([])
-
-/** The codes with which a node fails to vote. The remaining `VoteCode`s explain a refusal. */
-export const FAULTS: readonly VoteCode[] = [
-  'TIMEOUT',
-  'CONNECT',
-  'TLS',
-  'AUTH',
-  'NOPERM',
-  'OOM',
-  'READONLY',
-  'LOADING',
-  'CLUSTERDOWN',
-  'DUPLICATE',
-  'NOT_MASTER',
-  'QUARANTINED',
-  'PROTOCOL',
-  'OUTDATED',
-]
 
 /** Indexed by `VoteDetail.vote`. */
 const VOTE_KINDS: readonly Vote['vote'][] = ['granted', 'refused', 'faulted', 'pending']
@@ -122,12 +105,6 @@ function formatVote(vote: Vote, mentionedHeldBy: string | undefined): string {
   if (byHolder === '' && forTime === '') return summary
 
   return `${summary}, ${formatMode(vote)}${byHolder}${forTime}`
-}
-
-/** Joins the code and the message of a node's error. A message from Redis may already begin with the code. */
-export function formatFault(fault: { code?: string | undefined; message?: string | undefined }): string {
-  const { code = '', message = '' } = fault
-  return message.startsWith(code) ? message : `${code} ${message}`.trim()
 }
 
 export function formatMode(vote: Partial<Holder> | undefined): 'shared' | 'held' | 'in transit' {

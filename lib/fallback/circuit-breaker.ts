@@ -5,7 +5,8 @@
 // votes, whether for or against that call, the primary is in charge again.
 
 import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
-import { noMajorityError } from '../errors/messages'
+import { getFault } from '../errors/faults'
+import { type FailedNode, noMajorityError } from '../errors/messages'
 import { countLiveNodes } from '../errors/votes'
 import type { Partition } from '../events/emitter'
 import type { Grant, LockSource } from '../lock/source'
@@ -135,8 +136,7 @@ export class CircuitBreaker {
       if (unavailableNodes === null) this.#watchStoppedCluster()
       if (unavailableNodes === null || this.#primary.isDraining) return
 
-      // A node that cannot vote has an `error`, unless a panic has closed its client.
-      const failedNodes = unavailableNodes.map(({ name, state, error }) => ({ name, error: error ?? state }))
+      const failedNodes = unavailableNodes.map(toFailedNode)
       this.#outage.abort(noMajorityError(failedNodes, this.#partition.stats().nodes.length, 'lock'))
     }
     this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
@@ -170,8 +170,13 @@ export class CircuitBreaker {
   }
 }
 
-function awaitsCluster({ error }: NodeStats): boolean {
-  return error?.startsWith('CLUSTERDOWN ') === true
+function awaitsCluster(node: NodeStats): boolean {
+  return getFault(node)?.code === 'CLUSTERDOWN'
+}
+
+/** A node that cannot vote has a fault, unless a panic has closed its client. */
+function toFailedNode(node: NodeStats): FailedNode {
+  return { name: node.name, fault: getFault(node) ?? { code: 'PROTOCOL', message: node.state } }
 }
 
 /** Whether the attempt has shown neither a holder nor an outage. */

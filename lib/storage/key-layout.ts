@@ -2,6 +2,3 @@
 
 /** `@DistributedCron` records each tick under the job's key, this infix and the time at which it was due. */
 export const TICK_INFIX = ':quorlock:tick:'
-
-/** Matches the error from Redis when the ACL allows a command, but not for this key. */
-export const KEY_PERMISSION_ERROR = /^NOPERM .*to access (a key|one of the keys)/

@@ -6,9 +6,9 @@ import { ModuleRef } from '@nestjs/core'
 // This import ends up in our CommonJS declarations, which need the attribute if the package is an ES module.
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
+import { getFault } from '../../errors/faults'
 import type { Redlock } from '../../redlock'
 import { INSPECT_EVERYWHERE, PROBE_WRITES, TARGET, unwrapProxy } from '../../runtime/symbols'
-import { KEY_PERMISSION_ERROR } from '../../storage/key-layout'
 import type { Inspection, NodeStats, Stats } from '../../types'
 import { closing } from '../discovery'
 import { getRedlockToken } from '../tokens'
@@ -146,14 +146,14 @@ function countVoters(states: NodeHealth[], { nodes, quorum, hasQuorum }: Stats):
 /** The result leaves out the nodes' error messages, because health endpoints are often public. */
 function getHealthByNode(inspections: readonly Inspection[], { nodes }: Stats): Record<string, NodeHealth> {
   const states = new Map(nodes.map(({ name, state }) => [name, state]))
-  return Object.fromEntries(inspections.map(({ node, error }) => [node, getNodeHealth(states.get(node), error)]))
+  return Object.fromEntries(inspections.map((probe) => [probe.node, getNodeHealth(states.get(probe.node), probe)]))
 }
 
 /** A shard has no `state` if it has lost its slots since the probe. */
-function getNodeHealth(state: NodeStats['state'] | undefined, probeError: string | undefined): NodeHealth {
+function getNodeHealth(state: NodeStats['state'] | undefined, probe: Inspection): NodeHealth {
   // A node that replies to a read may still refuse all locks.
   if (state === 'quarantined' || state === 'refusing') return state
 
   // If the ACL denies only the probed key, the node is still fine for the application's own keys.
-  return probeError === undefined || KEY_PERMISSION_ERROR.test(probeError) ? 'up' : 'down'
+  return probe.error === undefined || getFault(probe)?.symptom === 'keyDenied' ? 'up' : 'down'
 }
