@@ -64,7 +64,7 @@ export type {
 
 // Fallbacks
 
-export type { Fallback, FallbackCallOptions, FallbackProvider } from './types'
+export type { Fallback } from './fallback/fallback-lock'
 
 // The details of errors, and the state of nodes and locks
 

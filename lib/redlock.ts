@@ -198,7 +198,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   }
 
   /** @internal */
-  [PARTS](): RedlockParts {
+  override [PARTS](): RedlockParts {
     return this.#parts
   }
 

@@ -1,7 +1,7 @@
 // `acquire()` and `tryAcquire()`, whose callers release the lock themselves.
 
 import { isContention } from '../errors/classes'
-import type { Grant } from '../lock/source'
+import type { Lease } from '../lock/lease'
 import { type LockRequest, parseRequest, withWait } from '../options/options'
 import type { AcquireOptions, Lock, LockKey } from '../types'
 import { type CallContext, reportFailure, startTrace } from './context'
@@ -35,10 +35,10 @@ export async function tryAcquire(
   const trace = startTrace(context, request)
 
   try {
-    const grant = await (request.hasOwnWait ? context.source.acquire(request) : attemptOnce(context, request))
-    if (grant === null) trace?.skipped()
-    else trace?.granted(grant.lock)
-    return grant === null ? null : grant.lock
+    const lease = await (request.hasOwnWait ? context.source.acquire(request) : attemptOnce(context, request))
+    if (lease === null) trace?.skipped()
+    else trace?.granted(lease.lock)
+    return lease === null ? null : lease.lock
   } catch (error) {
     reportFailure(context, request, trace, error)
     if (isContention(error)) return null
@@ -46,6 +46,6 @@ export async function tryAcquire(
   }
 }
 
-function attemptOnce({ source, settings }: CallContext, request: LockRequest): Promise<Grant | null> {
+function attemptOnce({ source, settings }: CallContext, request: LockRequest): Promise<Lease | null> {
   return source.tryAcquire?.(request) ?? source.acquire(withWait(request, settings, 0))
 }

@@ -12,7 +12,17 @@ import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, valida
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
-import { BEGIN_SHUTDOWN, CLAIM, DEFAULT_TTL, DRAIN, LOCK_CONTEXT, MANUAL_CLOCK, TARGET, WARN } from '../runtime/symbols'
+import {
+  BEGIN_SHUTDOWN,
+  CLAIM,
+  DEFAULT_TTL,
+  DRAIN,
+  LOCK_CONTEXT,
+  MANUAL_CLOCK,
+  PARTS,
+  TARGET,
+  WARN,
+} from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -505,6 +515,11 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   /** @internal */
   get [MANUAL_CLOCK](): boolean {
     return this.#context.settings.fakeCluster !== null
+  }
+
+  /** @internal */
+  [PARTS](): CallContext {
+    return this.#context
   }
 
   /** @internal */

@@ -125,8 +125,7 @@ function createBatchFunction<L extends Lock, Item, Result>(
     // The holder may have been cancelled since the grant.
     holder.controller.signal.throwIfAborted()
 
-    const lease = LockHandle.getLease(lock)
-    if (lease !== undefined) lease.owner = 'a batch'
+    LockHandle.getLease(lock).owner = 'a batch'
 
     const served = [...new Set([holder, ...(queues.get(holder.key) ?? [])])].slice(0, maxBatchSize)
     holder.served = served

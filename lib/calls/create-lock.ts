@@ -120,9 +120,7 @@ class DistributedLock implements FencedDistributedLock {
     this.#lock = null
 
     // Our caller does not see the outcome of the release, so we dispose of the lock, which warns of an unnoticed loss.
-    // A lock from a custom fallback may only have `release()`.
-    const dispose: (() => Promise<unknown>) | undefined = lock?.[Symbol.asyncDispose] ?? lock?.release
-    await dispose?.call(lock)
+    await lock?.[Symbol.asyncDispose]()
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -6,11 +6,11 @@
 // as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
 // here, and a later loss is reported as it is for any call without that option.
 
-import { LockLostError } from '../errors/classes'
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { LockHandle } from '../lock/handle'
 import { isObservable } from '../lock/lazy-result'
+import type { Lease } from '../lock/lease'
 import type { LockCallback } from '../lock/source'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock, WithLockOptions } from '../types'
@@ -34,22 +34,23 @@ export function withDeferredRelease<T>(
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const holdUntilReleased = async (lock: Lock) => {
+      const lease = LockHandle.getLease(lock)
       const released = createDeferred<void>()
       // Users pass `release` directly to other hooks, which may call it with arguments.
       const release = () => released.resolve()
 
       // Nobody has to release a lock that has ended, and it may be lost already.
-      const signal = peekSignal(lock)
+      const { signal } = lease
       signal.addEventListener('abort', release, { once: true })
       if (signal.aborted) release()
 
       // The hook runs first, so that `fn` is never called if the hook throws.
       const result = createDeferred<T>()
       const hookResult = deferRelease(release, result.promise)
-      if (throwIfLost) LockHandle.getLease(lock)?.suspendWarning()
+      if (throwIfLost) lease.suspendWarning()
       result.resolve((async () => fn(lock))())
 
-      const checkedResult = throwIfLost ? rejectIfLost(lock, result.promise) : result.promise
+      const checkedResult = throwIfLost ? rejectIfLost(lease, result.promise) : result.promise
       const callerResult = resolveCallerResult(checkedResult, hookResult)
       callerResult.then(resolve, reject)
       releaseIfHookRejects(hookResult, result.promise, release, emitter)
@@ -64,25 +65,17 @@ export function withDeferredRelease<T>(
   })
 }
 
-/** Returns the signal of a lock without counting that as the user watching for a loss. */
-function peekSignal(lock: Lock): AbortSignal {
-  return (LockHandle.getLease(lock) ?? lock).signal
-}
-
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */
-async function rejectIfLost<T>(lock: Lock, result: Promise<T>): Promise<T> {
-  const lease = LockHandle.getLease(lock)
-
+async function rejectIfLost<T>(lease: Lease, result: Promise<T>): Promise<T> {
   try {
     const value = await result
-    // A lock of a user's provider reports its loss only through its signal.
-    const loss = lease === undefined ? lock.signal.reason : lease.findLoss()
-    if (!(loss instanceof LockLostError)) return value
+    const loss = lease.findLoss()
+    if (loss === null) return value
 
-    lease?.markObserved()
+    lease.markObserved()
     throw withResult(loss, value)
   } finally {
-    lease?.resumeWarning()
+    lease.resumeWarning()
   }
 }
 

@@ -14,7 +14,6 @@ import {
   validateTtl,
 } from '../errors/validate'
 import { LockHandle } from '../lock/handle'
-import type { Lease } from '../lock/lease'
 import { isInterrupted } from '../lock/signal'
 import type { LockCallback } from '../lock/source'
 import { validateKey } from '../options/keys'
@@ -127,8 +126,7 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
 
 /** Runs `fn` as the leader. Resolves with true if `fn` has resigned, by returning or by releasing the lock. */
 async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSignal, clock: Clock): Promise<boolean> {
-  // An election never uses a fallback, so the lock is one of ours.
-  const lease = LockHandle.getLease(lock) as Lease
+  const lease = LockHandle.getLease(lock)
   lease.owner = 'a leader election'
 
   const subscription = { signal: null }

@@ -6,7 +6,8 @@
 import { isContention } from '../errors/classes'
 import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
-import type { Grant, LockCallback } from '../lock/source'
+import type { Lease } from '../lock/lease'
+import type { LockCallback } from '../lock/source'
 import { DEFAULT_HOLD_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
@@ -70,14 +71,14 @@ export async function runWithLock<T>(
   const isSkippable = request.method === 'tryWithLock'
   const attempt = isSkippable && !request.hasOwnWait ? withWait(request, settings, 0) : request
 
-  let grant: Grant
+  let lease: Lease
   try {
-    grant = await source.acquire(attempt)
+    lease = await source.acquire(attempt)
 
     let attempts = 0
-    while (grant.hasEnded || request.signal?.aborted === true) {
-      attempts += grant.lock.attempts
-      grant = await replaceStaleGrant(context, attempt, grant, { startedAt, attempts })
+    while (!lease.isHeld || request.signal?.aborted === true) {
+      attempts += lease.lock.attempts
+      lease = await replaceStaleLease(context, attempt, lease, { startedAt, attempts })
     }
   } catch (error) {
     reportFailure(context, request, trace, error)
@@ -85,19 +86,19 @@ export async function runWithLock<T>(
     throw error
   }
 
-  trace?.granted(grant.lock)
-  return await grant.run(fn)
+  trace?.granted(lease.lock)
+  return await lease.run(fn)
 }
 
 /** Gives back a lock that has ended, or whose call was aborted, since the grant. Acquires another if there is time. */
-async function replaceStaleGrant(
+async function replaceStaleLease(
   { settings, source }: CallContext,
   request: LockRequest,
-  stale: Grant,
+  stale: Lease,
   { startedAt, attempts }: { startedAt: number; attempts: number },
-): Promise<Grant> {
+): Promise<Lease> {
   const { key, signal, method } = request
-  await stale.discard(signal?.aborted ? getAbortReason(signal) : lostBeforeUseError(key, attempts))
+  await stale.release()
 
   if (signal?.aborted) throw getAbortReason(signal)
   if (source.isDraining) throw closedError('lock', key)

@@ -12,7 +12,6 @@ import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
-import type { Grant } from '../lock/source'
 import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
@@ -120,11 +119,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this
   }
 
-  acquire(request: LockRequest): Promise<Grant> {
+  acquire(request: LockRequest): Promise<NativeLease> {
     return this.#requestLock('acquire', request)
   }
 
-  tryAcquire(request: LockRequest): Promise<Grant | null> {
+  tryAcquire(request: LockRequest): Promise<NativeLease | null> {
     return this.#requestLock('try', request)
   }
 

@@ -1,7 +1,8 @@
 // All that the rest of the package knows of the native engine.
 
 import type { Partition } from '../events/emitter'
-import type { Grant, LockSource } from '../lock/source'
+import type { Lease } from '../lock/lease'
+import type { LockSource } from '../lock/source'
 import type { LockRequest } from '../options/options'
 import type { HeldLock, Inspection, LockKey, Stats } from '../types'
 
@@ -12,7 +13,7 @@ export interface RedisSource extends LockSource {
 
   getPartition(key: LockKey): Partition
 
-  tryAcquire(request: LockRequest): Promise<Grant | null>
+  tryAcquire(request: LockRequest): Promise<Lease | null>
 
   /** Resolves once a quorum of the nodes is ready to grant locks, in every partition. */
   connect(timeoutMs: number): Promise<void>

@@ -3,7 +3,7 @@
 // sums up the partitions of each shard, because users know only those.
 
 import type { Emitter } from '../events/emitter'
-import type { Grant } from '../lock/source'
+import type { Lease } from '../lock/lease'
 import { getPartitionSettings, type LockRequest, type Settings } from '../options/options'
 import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
@@ -38,11 +38,11 @@ export class Router implements RedisSource {
     return this.partitions[getPartition(typeof key === 'string' ? key : (key[0] as string))] as Client
   }
 
-  acquire(request: LockRequest): Promise<Grant> {
+  acquire(request: LockRequest): Promise<Lease> {
     return this.getPartition(request.key).acquire(request)
   }
 
-  tryAcquire(request: LockRequest): Promise<Grant | null> {
+  tryAcquire(request: LockRequest): Promise<Lease | null> {
     return this.getPartition(request.key).tryAcquire(request)
   }
 

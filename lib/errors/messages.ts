@@ -20,7 +20,7 @@ import {
   QuorumUnavailableError,
   RedlockClosedError,
 } from './classes'
-import { quote, redactErrorMessage } from './describe'
+import { quote } from './describe'
 import { type Fault, formatFault } from './faults'
 import { countVotes, formatMode, formatVotes, type Holder, isRevoked } from './votes'
 
@@ -282,16 +282,9 @@ export function startupError(message: string, names: readonly string[]): QuorumU
 /**
  * @param outage why the call went to the fallback
  * @param cause what the fallback rejected with
- * @param causeMessage the message of that rejection
  */
-export function fallbackFailedError(
-  key: LockKey,
-  outage: LockError,
-  cause: unknown,
-  causeMessage: string,
-): QuorumUnavailableError {
-  const reason = redactErrorMessage(cause, causeMessage)
-  const message = couldNotLock(key, `too few nodes are available, and the fallback has failed: ${reason}`)
+export function fallbackFailedError(key: LockKey, outage: LockError, cause: Error): QuorumUnavailableError {
+  const message = couldNotLock(key, `too few nodes are available, and the fallback has failed: ${cause.message}`)
   const error = new QuorumUnavailableError(message, { key, attempts: outage.attempts, votes: outage.votes, cause })
   return markHolder(error, getHolderId(outage))
 }

@@ -48,7 +48,7 @@ export class AcquireTrace {
   }
 
   granted({ id, attempts, degraded }: Pick<Lock, 'id' | 'attempts' | 'degraded'>): void {
-    this.#publish('acquired', { attempts, degraded: degraded === true, id })
+    this.#publish('acquired', { attempts, degraded, id })
   }
 
   /** @param refusal absent if the call made a single attempt, and got no error for it */

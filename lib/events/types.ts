@@ -32,8 +32,7 @@ export interface RedlockEvents {
  * `acquire` and `release` messages are published in the caller's async context, before the caller continues. If a
  * subscriber throws, Node.js reports an uncaught exception.
  *
- * The messages of a {@link FallbackLock} name its `Redlock`. A fallback that is a `Redlock` or a `PostgresLockProvider`
- * also publishes messages of its own, and the locks of a provider that you wrote have no `release` messages.
+ * The messages of a {@link FallbackLock} name its `Redlock`, even those about the locks of its fallback.
  *
  * @example
  * ```ts

@@ -9,7 +9,8 @@ import { getFault } from '../errors/faults'
 import { type FailedNode, noMajorityError } from '../errors/messages'
 import { countLiveNodes } from '../errors/votes'
 import type { Partition } from '../events/emitter'
-import type { Grant, LockSource } from '../lock/source'
+import type { Lease } from '../lock/lease'
+import type { LockSource } from '../lock/source'
 import { type LockRequest, type Settings, TIMING, withWait } from '../options/options'
 import { CombinedSignal } from '../runtime/abort-listeners'
 import type { NodeStats } from '../types'
@@ -44,7 +45,7 @@ export class CircuitBreaker {
   }
 
   /** Gets the lock from the primary, or rejects with the error of an outage if the call should fall back. */
-  acquire(request: LockRequest): Promise<Grant> {
+  acquire(request: LockRequest): Promise<Lease> {
     return this.#outageError === null ? this.#waitForPrimary(request) : this.#probePrimary(request, this.#outageError)
   }
 
@@ -63,14 +64,14 @@ export class CircuitBreaker {
   }
 
   /** Asks the primary even if the breaker is open. */
-  async askPrimary(request: LockRequest): Promise<Grant> {
-    const grant = await this.#primary.acquire(request)
+  async askPrimary(request: LockRequest): Promise<Lease> {
+    const lease = await this.#primary.acquire(request)
     this.#close()
-    return grant
+    return lease
   }
 
   /** Waits for the primary until the call's wait ends, or until an outage has lasted for `TIMING.fallbackAfter`. */
-  #waitForPrimary(request: LockRequest): Promise<Grant> {
+  #waitForPrimary(request: LockRequest): Promise<Lease> {
     // Quarantined nodes begin to vote without any event.
     if (this.#outage.signal.aborted && this.#detectOutage() === null) this.#outage = new AbortController()
 
@@ -83,7 +84,7 @@ export class CircuitBreaker {
    * While the breaker is open, lets one call per interval make a single attempt on the primary. Rejects with
    * `outageError`, which sends the call to the fallback, if no probe is due or the probe shows no quorum.
    */
-  async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Grant> {
+  async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
     const now = this.#settings.clock.now()
     if (now < this.#nextProbeAt && !this.#mayDependOnTtl(outageError)) throw outageError
     this.#nextProbeAt = now + TIMING.probeInterval

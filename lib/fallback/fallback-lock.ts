@@ -2,16 +2,23 @@
 // vote. It has the calls of every other instance, over a source that chooses between the two (fallback-source.ts).
 
 import { createHash } from 'node:crypto'
+import { BaseLockProvider } from '../calls/base-lock-provider'
 import { argError, invalidArgType } from '../errors/arguments'
-import { describeValue } from '../errors/describe'
 import { Emitter } from '../events/emitter'
 import type { LockCallback } from '../lock/source'
 import { parseOptions, type Settings } from '../options/options'
 import { BaseRedlock, createParts, Redlock } from '../redlock'
 import { CLAIM, FAKE_CLUSTER, LOCK_CONTEXT, PARTS, TARGET } from '../runtime/symbols'
-import type { Fallback, FallbackProvider, LockOf, Stats } from '../types'
+import type { LockOf, Stats } from '../types'
 import { FallbackSource } from './fallback-source'
-import { ProviderSource } from './provider-source'
+
+/**
+ * What grants the locks of a {@link FallbackLock} while too few nodes can vote: another {@link Redlock}, a
+ * `PostgresLockProvider` from `quorlock/postgres`, or `'local'` for locks that only exclude calls within this process.
+ *
+ * A fallback receives keys without the `keyPrefix`, so use a separate one for each prefix.
+ */
+export type Fallback = 'local' | (BaseLockProvider & { hasFallback?: never })
 
 /**
  * A Redlock with a fallback, which grants the locks while no quorum of nodes can vote. **This can lead to two
@@ -44,20 +51,19 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
    *
    * @param redlock the instance that grants the locks as long as a quorum of its nodes can vote
    * @param fallback what grants them otherwise. `'local'` locks within this process, and so excludes no other process.
-   * The alternative is a {@link FallbackProvider}: a `PostgresLockProvider` from `quorlock/postgres`, another
-   * `Redlock`, or your own
-   * @throws {TypeError} if `redlock` is not a Redlock, or `fallback` is neither `'local'` nor a provider
-   * @throws {RangeError} if the provider's `maxTtl` is shorter than that of `redlock`
+   * The alternatives are a `PostgresLockProvider` from `quorlock/postgres` and another `Redlock`
+   * @throws {TypeError} if `redlock` is not a Redlock, or `fallback` is none of these three
+   * @throws {RangeError} if the fallback's `maxTtl` is shorter than that of `redlock`
    */
   constructor(redlock: Redlock<Fencing> & { hasFallback?: never }, fallback: Fallback) {
     if (!(redlock instanceof Redlock)) throw invalidArgType('the first argument', 'be a Redlock', redlock)
 
     const { settings, redis, emitter: primaryEmitter } = redlock[PARTS]()
-    const provider = fallback === 'local' ? new LocalFallback(settings) : validateProvider(fallback, redlock.maxTtl)
+    const provider = fallback === 'local' ? new LocalFallback(settings) : validateFallback(fallback, redlock.maxTtl)
 
     const emitter = new Emitter()
     primaryEmitter.addFollower(emitter)
-    const source = new FallbackSource(redlock, new ProviderSource(provider, settings, emitter), emitter)
+    const source = new FallbackSource(redlock, provider, emitter)
 
     super({ settings, redis, emitter, source })
     this.#primary = redlock
@@ -121,17 +127,25 @@ class LocalFallback extends BaseRedlock {
   }
 }
 
-/** Also checks the provider's `maxTtl`, so that a TTL which it would reject shows up now and not during an outage. */
-function validateProvider(provider: FallbackProvider, primaryMaxTtl: number): FallbackProvider {
-  if (typeof provider?.acquire !== 'function' || typeof provider.withLock !== 'function') {
-    const expected = "be 'local' or a FallbackProvider (an object with acquire and withLock)"
-    throw invalidArgType('the fallback', expected, provider)
-  }
-
-  const { maxTtl = Infinity } = provider
-  if (maxTtl >= primaryMaxTtl) return provider
+/** Also checks the fallback's `maxTtl`, so that a TTL which it would reject shows up now and not during an outage. */
+function validateFallback(fallback: unknown, primaryMaxTtl: number): BaseLockProvider {
+  // A mock that inherits from the class has no target.
+  const isInstance = fallback instanceof BaseLockProvider && fallback[TARGET] !== undefined
+  if (!isInstance || fallback instanceof FallbackLock) throw invalidFallbackError(fallback)
+  if (fallback.maxTtl >= primaryMaxTtl) return fallback
 
   const expected = `take every ttl up to maxTtl (${primaryMaxTtl})`
-  const actual = `one whose own maxTtl is ${describeValue(maxTtl)}`
+  const actual = `one whose own maxTtl is ${fallback.maxTtl}`
   throw argError(RangeError, 'ERR_OUT_OF_RANGE', 'the fallback', expected, actual)
+}
+
+function invalidFallbackError(fallback: unknown): Error {
+  const expected = "be 'local', another Redlock or a PostgresLockProvider"
+
+  // The name of its class would not tell why such an instance is refused.
+  const isFromOtherCopy = !(fallback instanceof BaseLockProvider) && TARGET in Object(fallback)
+  if (!isFromOtherCopy) return invalidArgType('the fallback', expected, fallback)
+
+  const actual = 'an instance from another copy of quorlock. Create it with the same copy as the Redlock'
+  return argError(TypeError, 'ERR_INVALID_ARG_TYPE', 'the fallback', expected, actual)
 }

@@ -7,23 +7,23 @@
 // refused, and so does one whose wait ends before the first connections are made, because other processes may well be
 // holding locks on these nodes.
 
+import type { BaseLockProvider } from '../calls/base-lock-provider'
 import type { RedisSource } from '../engine/redis-source'
 import { isLockError, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { closedError, fallbackFailedError } from '../errors/messages'
 import type { Emitter, Partition } from '../events/emitter'
-import type { Grant, LockSource } from '../lock/source'
-import { type LockRequest, type Settings, withWait } from '../options/options'
-import type { Redlock } from '../redlock'
+import type { Lease } from '../lock/lease'
+import type { LockSource } from '../lock/source'
+import { type LockRequest, parseRequest, type Settings } from '../options/options'
+import { BaseRedlock, type Redlock } from '../redlock'
 import { BEGIN_SHUTDOWN, DRAIN, PARTS } from '../runtime/symbols'
-import { getErrorMessage } from '../runtime/warnings'
 import type { CloseOptions, Stats } from '../types'
 import { CircuitBreaker } from './circuit-breaker'
-import type { ProviderSource } from './provider-source'
 
 export class FallbackSource implements LockSource {
   readonly #redlock: Redlock
   readonly #primary: LockSource
-  readonly #fallback: ProviderSource
+  readonly #fallback: BaseLockProvider
   readonly #redis: RedisSource
   readonly #settings: Settings
   readonly #emitter: Emitter
@@ -31,9 +31,11 @@ export class FallbackSource implements LockSource {
   readonly #breakers = new Map<Partition, CircuitBreaker>()
   /** Whether any breaker is open. */
   #isDegraded = false
+  /** How many calls are waiting for the fallback. */
+  #waitingCount = 0
 
   /** @param emitter that of the `FallbackLock`, which also receives the events of `redlock` */
-  constructor(redlock: Redlock, fallback: ProviderSource, emitter: Emitter) {
+  constructor(redlock: Redlock, fallback: BaseLockProvider, emitter: Emitter) {
     const { source, redis, settings, emitter: primaryEmitter } = redlock[PARTS]()
     this.#redlock = redlock
     this.#primary = source
@@ -52,10 +54,10 @@ export class FallbackSource implements LockSource {
     return this.#primary.isDraining
   }
 
-  async acquire(request: LockRequest): Promise<Grant> {
+  async acquire(request: LockRequest): Promise<Lease> {
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.holdOptions
-    const canFallBack = ticket === undefined && (limit === 1 || this.#fallback.takesAllOptions)
+    const canFallBack = ticket === undefined && (limit === 1 || this.#fallback instanceof BaseRedlock)
     if (!canFallBack) return breaker.askPrimary(request)
 
     const startedAt = this.#settings.clock.now()
@@ -68,16 +70,16 @@ export class FallbackSource implements LockSource {
     }
   }
 
-  // The Redlock may have calls of its own, such as elections, so these three go through the instance.
+  // The Redlock and the fallback may have calls of their own, such as elections, so these three go through the instances.
 
   limitWaits(limitMs: number): void {
     this.#redlock[BEGIN_SHUTDOWN](limitMs)
-    this.#fallback.limitWaits(limitMs)
+    this.#fallback[BEGIN_SHUTDOWN](limitMs)
   }
 
   drain(): void {
     this.#redlock[DRAIN]()
-    this.#fallback.drain()
+    this.#fallback[DRAIN]()
   }
 
   async close(options: CloseOptions): Promise<void> {
@@ -90,28 +92,49 @@ export class FallbackSource implements LockSource {
 
   stats(): Stats {
     const stats = this.#redlock.stats()
+    const heldInFallback = this.#fallback instanceof BaseRedlock ? this.#fallback.stats().held : 0
+
     return {
       ...stats,
-      held: stats.held + this.#fallback.heldCount,
-      waiting: stats.waiting + this.#fallback.waitingCount,
+      held: stats.held + heldInFallback,
+      waiting: stats.waiting + this.#waitingCount,
       degraded: this.#isDegraded,
     }
   }
 
   /** The fallback gets what is left of the call's wait. */
-  async #askFallback(request: LockRequest, outageError: QuorumUnavailableError, startedAt: number): Promise<Grant> {
+  async #askFallback(request: LockRequest, outageError: QuorumUnavailableError, startedAt: number): Promise<Lease> {
     // A listener of the event `degraded` may close this instance, so the check comes second.
     this.#setDegraded(outageError)
     if (this.isDraining) throw closedError('lock', request.key)
 
-    const { retry, clock } = this.#settings
+    const { retry, clock, native } = this.#settings
     const remainingMs = (request.retry ?? retry).wait - (clock.now() - startedAt)
+    const wait = Math.max(0, Math.floor(remainingMs))
 
+    this.#waitingCount += 1
     try {
-      return await this.#fallback.acquire(withWait(request, this.#settings, Math.max(0, Math.floor(remainingMs))))
+      const lease = await this.#fallback[PARTS]().source.acquire(this.#toFallbackRequest(request, wait))
+      lease.degrade(this.#emitter, native.fencing)
+      return lease
     } catch (error) {
       throw wrapFallbackError(error, request, outageError)
+    } finally {
+      this.#waitingCount -= 1
     }
+  }
+
+  /**
+   * The request is parsed again, because the fallback has its own retry delays and may have stricter rules. For example,
+   * a sharded one cannot lock keys of different groups together.
+   */
+  #toFallbackRequest({ key, ttl, renew, signal, holdOptions }: LockRequest, wait: number): LockRequest {
+    const options = { wait, renew, signal: signal ?? undefined, shared: holdOptions.shared }
+    const request = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
+
+    // In Postgres, only the provider's own `maxHold` applies.
+    const maxHold = this.#fallback instanceof BaseRedlock ? holdOptions.maxHold : undefined
+    return { ...request, holdOptions: { ...holdOptions, maxHold } }
   }
 
   /** Ends the degraded state once a quorum has voted, unless other partitions are still out. */
@@ -139,13 +162,11 @@ export class FallbackSource implements LockSource {
 
 /**
  * Chooses the error of a call that the fallback has not served. An abort, or a definite result such as contention,
- * passes through. Anything else counts as a failure of the fallback, since each store reports an outage in its own way.
+ * passes through. Anything else counts as a failure of the fallback.
  */
 function wrapFallbackError(error: unknown, { key, signal }: LockRequest, outageError: QuorumUnavailableError): unknown {
   const isDefinite = isLockError(error) && !(error instanceof QuorumUnavailableError)
   if (isDefinite || signal?.aborted) return error
 
-  // Some errors of Node.js have a code but no message.
-  const message = getErrorMessage(error) || String((error as NodeJS.ErrnoException).code)
-  return fallbackFailedError(key, outageError, error, message)
+  return fallbackFailedError(key, outageError, error as Error)
 }

@@ -2,7 +2,7 @@
 // nothing but the documented members. The public interfaces and their documentation are in types/lock.ts.
 
 import type { InspectOptions, inspect as nodeInspect } from 'node:util'
-import type { FencedLock, LockKey, ReleaseResult, TransferableLock } from '../types'
+import type { FencedLock, Lock, LockKey, ReleaseResult, TransferableLock } from '../types'
 import type { Lease } from './lease'
 
 export class LockHandle implements TransferableLock {
@@ -12,9 +12,9 @@ export class LockHandle implements TransferableLock {
     this.#lease = lease
   }
 
-  /** Returns undefined for a lock that this package has not made, such as that of a user's provider or of a mock. */
-  static getLease(lock: unknown): Lease | undefined {
-    return typeof lock === 'object' && lock !== null && #lease in lock ? lock.#lease : undefined
+  /** Only for a lock that a source of this package has granted. */
+  static getLease(lock: Lock): Lease {
+    return (lock as LockHandle).#lease
   }
 
   get key(): LockKey {
@@ -37,9 +37,8 @@ export class LockHandle implements TransferableLock {
     return this.#lease.attempts
   }
 
-  /** `FallbackLock` shadows this getter with an own property on the locks that its fallback grants. */
   get degraded(): boolean {
-    return false
+    return this.#lease.isDegraded
   }
 
   get isHeld(): boolean {
@@ -62,7 +61,6 @@ export class LockHandle implements TransferableLock {
     return this.#lease.release()
   }
 
-  /** `FallbackLock` shadows this method too. */
   transfer(expiresIn: number): Promise<string> {
     return this.#lease.transfer(expiresIn)
   }

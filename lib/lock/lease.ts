@@ -25,7 +25,7 @@ import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
 import { FencedLockHandle, LockHandle } from './handle'
 import { rejectLazyResult } from './lazy-result'
 import { checkBeforeThrowing, ReleasedError } from './signal'
-import type { Grant, LockCallback } from './source'
+import type { LockCallback } from './source'
 
 /** How a lock ended. `'heldForTtl'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
 export type ReleaseOutcome = ReleaseResult | 'heldForTtl' | 'transferred'
@@ -57,6 +57,9 @@ const LOSS_HINT_WITH_THROW_IF_LOST =
   'throwIfLost could not report this, because the call is still running, has failed with another error, or had already ' +
   'returned. To hear of the next loss, use lock.signal or the event "lost"'
 
+/** The nodes' fencing tokens are positive, so every store refuses this one. */
+const DEGRADED_FENCING_TOKEN = -1
+
 const HELD = 0
 const LOST = 1
 const RELEASED = 2
@@ -73,8 +76,8 @@ type LeaseState = typeof HELD | typeof LOST | typeof RELEASED
  * One of these is created for every acquisition, so the signal and all errors are created only when somebody needs
  * them. For the same reason, the fields that the constructor sets use `declare`, so that each is written only once.
  */
-export abstract class Lease implements Grant {
-  declare readonly lock: LockHandle
+export abstract class Lease {
+  declare lock: LockHandle
   declare readonly key: LockKey
   declare readonly attempts: number
   /** The TTL with which the lock was granted or last extended. */
@@ -82,12 +85,12 @@ export abstract class Lease implements Grant {
   abstract readonly id: string
   abstract readonly permit: number
 
-  /** The emitter of the `FallbackLock` that has passed this lock on to its own caller, and so reports on it too. */
-  borrower: Emitter | null = null
   /** Set by a call whose lock serves more than its callback, and so is not the callback's to transfer. */
   owner: 'a batch' | 'a leader election' | null = null
 
   readonly #issuer: LeaseIssuer
+  /** The emitter of the `FallbackLock` for which the issuer has granted this lock, if any. See {@link degrade}. */
+  #fallbackEmitter: Emitter | null = null
   readonly #options: HoldOptions
   /** Undefined if the `release` channel had no subscriber at that time. */
   readonly #grantedAt = channels.release.hasSubscribers ? now() : undefined
@@ -149,10 +152,6 @@ export abstract class Lease implements Grant {
     return this.remaining > 0
   }
 
-  get hasEnded(): boolean {
-    return !this.isHeld
-  }
-
   /** Whether the release has begun, even if the lock was lost before. */
   get isReleased(): boolean {
     return this.#releasePromise !== null
@@ -160,6 +159,28 @@ export abstract class Lease implements Grant {
 
   get isTransferred(): boolean {
     return this.#isTransferred
+  }
+
+  // -- Serving as a fallback
+
+  /**
+   * Makes this the lock of a `FallbackLock`, which must happen before the user gets it.
+   *
+   * @param emitter that of the `FallbackLock`, which reports on the lock from now on
+   * @param hasFencing whether the locks of the `FallbackLock` have fencing tokens
+   */
+  degrade(emitter: Emitter, hasFencing: boolean): void {
+    this.#fallbackEmitter = emitter
+    this.lock = hasFencing ? new FencedLockHandle(this, DEGRADED_FENCING_TOKEN) : new LockHandle(this)
+  }
+
+  get isDegraded(): boolean {
+    return this.#fallbackEmitter !== null
+  }
+
+  /** Events, warnings and diagnostics messages belong to the instance that the user has called. */
+  get #emitter(): Emitter {
+    return this.#fallbackEmitter ?? this.#issuer.emitter
   }
 
   // -- Running a callback
@@ -194,10 +215,6 @@ export abstract class Lease implements Grant {
     // This check comes last, because the store's reply to the release may be the first sign of a loss.
     if (throwIfLost) await this.#rejectIfLost(result)
     return result
-  }
-
-  discard(): Promise<unknown> {
-    return this.release()
   }
 
   // -- The signal
@@ -363,13 +380,18 @@ export abstract class Lease implements Grant {
   }
 
   #traceRelease(promise: Promise<ReleaseOutcome>): void {
-    for (const { subject } of this.#emitters) traceRelease(subject, this, this.#grantedAt, promise)
+    traceRelease(this.#emitter.subject, this, this.#grantedAt, promise)
   }
 
   // -- Transferring
 
   async transfer(expiresIn: number): Promise<string> {
     validateInteger('expiresIn', expiresIn, MIN_TTL_MS, MAX_EXPIRES_IN_MS, { maxName: 'one day' })
+
+    // Even if the fallback has tickets, the receiver would ask the nodes.
+    if (this.isDegraded) {
+      throw notTransferableError(this.key, 'it was granted by the fallback, and only the nodes can store a ticket')
+    }
 
     const conflict = findTicketConflict(this.key, this.#options)
     if (conflict !== undefined) throw notTransferableError(this.key, `it was acquired with ${conflict}`)
@@ -413,19 +435,14 @@ export abstract class Lease implements Grant {
   /** Follows {@link markLost}, and runs user code: the listeners of the lock's signal and of the `lost` event. */
   reportLoss(reason: LostReason): void {
     const loss = { key: this.key, id: this.id, reason }
-    const emitters = this.#emitters
-    if (emitters.some((emitter) => emitter.isLossWatched)) this.markObserved()
+    if (this.#emitter.isLossWatched) this.markObserved()
 
-    for (const emitter of emitters) emitter.publishLoss(loss)
+    this.#emitter.publishLoss(loss)
     this.#controller?.abort(this.#lossError)
-    for (const emitter of emitters) emitter.emit('lost', loss)
+    this.#emitter.emit('lost', loss)
 
     // A withLock callback could miss the loss. After acquire(), release() reports it instead.
     if (this.#isRunning) this.warnIfUnobserved()
-  }
-
-  get #emitters(): Emitter[] {
-    return this.borrower === null ? [this.#issuer.emitter] : [this.#issuer.emitter, this.borrower]
   }
 
   #createLossError(reason: LostReason, votes: readonly Vote[]): LockLostError {
@@ -457,11 +474,6 @@ export abstract class Lease implements Grant {
 
   // -- Warning of a loss that nobody has noticed
 
-  /** Warnings go to the instance that the user has called. */
-  get #log(): Emitter {
-    return this.borrower ?? this.#issuer.emitter
-  }
-
   /** Records that the user has a way to learn of a loss, so that no warning is needed. */
   markObserved(): void {
     this.#isObserved = true
@@ -492,7 +504,7 @@ export abstract class Lease implements Grant {
     if (!isFirstWarning('LOST')) return
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
-    this.#log.warn('LOST', `${loss.message}. Some of its work may have run without it. ${this.#getLossHint()}`)
+    this.#emitter.warn('LOST', `${loss.message}. Some of its work may have run without it. ${this.#getLossHint()}`)
   }
 
   #getLossHint(): string {

@@ -24,9 +24,9 @@ interface PendingCall {
 }
 
 /**
- * A set of cancellable calls. They may be waiting for a fallback provider, for Postgres, for this process to release a
- * key, or for their next attempt. A call rejects immediately when its signal aborts or `rejectAll` is called, as
- * `close()` does, however long the work behind it takes to notice.
+ * A set of cancellable calls. They may be waiting for Postgres, for this process to release a key, or for their next
+ * attempt. A call rejects immediately when its signal aborts or `rejectAll` is called, as `close()` does, however long
+ * the work behind it takes to notice.
  */
 export class PendingCalls {
   readonly #calls = new Set<PendingCall>()

@@ -2,9 +2,10 @@
 
 import type { LockRequest } from '../options/options'
 import type { CloseOptions, Lock } from '../types'
+import type { Lease } from './lease'
 
 /**
- * Something that grants locks: Redis nodes, Postgres, a user's provider, or another source that chooses among these.
+ * Something that grants locks: Redis nodes, Postgres, or another source that chooses among these.
  *
  * A source only decides whether a request gets its lock. Validation, retries after a stale grant, diagnostics and
  * failure reports happen once, in calls/, so a source can pass a request on to another without repeating any of that.
@@ -17,10 +18,10 @@ export interface LockSource {
    * Waits for the lock as long as the request allows. Rejects with a `LockError`, or with the reason of the request's
    * signal, even if that had aborted before the call.
    */
-  acquire(request: LockRequest): Promise<Grant>
+  acquire(request: LockRequest): Promise<Lease>
 
   /** A shortcut for a single attempt. It resolves with null if others hold the lock, which saves creating an error. */
-  tryAcquire?(request: LockRequest): Promise<Grant | null>
+  tryAcquire?(request: LockRequest): Promise<Lease | null>
 
   /** Lets waiting and future requests wait for at most `limitMs` more. See wait-limit.ts. */
   limitWaits(limitMs: number): void
@@ -30,21 +31,6 @@ export interface LockSource {
 
   /** Gives the holders time to finish, and then ends their locks. It is called once, after `drain()`. */
   close(options: CloseOptions): Promise<void>
-}
-
-/** A lock that a source has granted, before the user has it. A call either returns `lock`, runs under it or discards it. */
-export interface Grant {
-  /** What the user receives. */
-  readonly lock: Lock
-
-  /** Whether the lock is known to have ended already. */
-  readonly hasEnded: boolean
-
-  /** Runs the callback of `withLock`, ends the lock as its request says, and then settles as the callback has. */
-  run<T>(fn: LockCallback<T>): Promise<T>
-
-  /** Gives back a lock that nobody is going to use, because of the error `reason`. It never rejects. */
-  discard(reason: unknown): Promise<unknown>
 }
 
 export type LockCallback<T> = (lock: Lock) => T | PromiseLike<T>

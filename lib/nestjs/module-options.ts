@@ -1,7 +1,8 @@
 // The public option types of RedlockModule. redlock.module.ts validates these options and turns them into providers.
 
 import type { DynamicModule, LoggerService } from '@nestjs/common'
-import type { Fallback, RedlockOptions } from '../types'
+import type { Fallback } from '../fallback/fallback-lock'
+import type { RedlockOptions } from '../types'
 import type { AnyArgs } from './decorator-types'
 
 /** The options of `RedlockModule.forRoot()`. */

@@ -538,7 +538,7 @@ export function parseRequest(
 }
 
 /** Whether the lock lasts as long as a callback runs, as opposed to being returned to the caller. */
-export function hasCallback(method: LockMethod): boolean {
+function hasCallback(method: LockMethod): boolean {
   return method === 'withLock' || method === 'tryWithLock'
 }
 

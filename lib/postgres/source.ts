@@ -8,7 +8,7 @@
 // 2. It polls Postgres until a transaction holds the advisory locks (transaction.ts).
 // 3. It takes a second in-memory lock, the *TTL lock*, which keeps time because advisory locks never expire.
 //
-// A `PostgresLease` (lease.ts) then owns all three, and is the grant that the call receives.
+// A `PostgresLease` (lease.ts) then owns all three, and is what the call receives.
 
 import { createHash } from 'node:crypto'
 import type * as pg from 'pg'
@@ -18,9 +18,9 @@ import { redactErrorMessage } from '../errors/describe'
 import { formatAttempts, formatKeys } from '../errors/messages'
 import { formatVotes } from '../errors/votes'
 import { Emitter } from '../events/emitter'
-import type { LeaseIssuer } from '../lock/lease'
+import type { Lease, LeaseIssuer } from '../lock/lease'
 import { type CallProgress, PendingCalls } from '../lock/pending-calls'
-import type { Grant, LockSource } from '../lock/source'
+import type { LockSource } from '../lock/source'
 import {
   type LockRequest,
   MAX_TTL_MS,
@@ -94,7 +94,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     return this.#memory.isDraining
   }
 
-  acquire(lockRequest: LockRequest): Promise<Grant> {
+  acquire(lockRequest: LockRequest): Promise<Lease> {
     if (this.isDraining) return Promise.reject(closedError(lockRequest.key))
 
     const request = this.#toPostgresRequest(lockRequest)

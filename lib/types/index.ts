@@ -1,6 +1,5 @@
 // The types of the public API. `lib/index.ts` says which of them the package exports.
 
-export type * from './fallback'
 export type * from './lock'
 export type * from './nodes'
 export type * from './options'

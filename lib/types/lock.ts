@@ -1,5 +1,5 @@
-// The locks that users hold. These are interfaces rather than classes, so that fallback providers and mocks can
-// implement them. Our own implementations are in lock/handle.ts and calls/create-lock.ts.
+// The locks that users hold. These are interfaces rather than classes, so that mocks can implement them. Our own
+// implementations are in lock/handle.ts and calls/create-lock.ts.
 
 import type { AcquireOptions, CreateLockOptions, LockKey, WithLockOptions } from './options'
 
@@ -110,7 +110,7 @@ export interface Lock extends AsyncDisposable {
 
 /**
  * The {@link Lock} that a {@link Redlock} gives you, which can also be passed to another process. It is a type of its
- * own so that the locks of fallback providers and of mocks need not implement `transfer`.
+ * own so that the locks of mocks need not implement `transfer`.
  */
 export interface TransferableLock extends Lock {
   /**

@@ -315,8 +315,7 @@ export interface WithLockOptions extends AcquireOptions {
 
   /**
    * Whether to reject with a {@link LockLostError}, instead of resolving with the callback's result, if the lock was
-   * lost before its release. If a fallback has rolled back the callback's transaction, the call rejects regardless of
-   * this option.
+   * lost before its release.
    *
    * The call cannot reject for a loss if the callback throws, because that error passes through unchanged, or if
    * `deferRelease` keeps the lock and it is lost after the callback has returned. Such a loss is reported as it is

@@ -23,14 +23,19 @@ const {
 } = require('../../helpers/quorlock')
 const { sleep, withTimeout } = require('../../../testbed/wait')
 
-/** A provider that fails the test if it is used. */
-const forbidden = { acquire: () => assert.fail('it was asked'), withLock: () => assert.fail('it was asked') }
+/** A fallback that fails the test if it is used. */
+function createForbidden(t) {
+  const connect = t.mock.fn((done) => done(new Error('it was asked')))
+  t.after(() => assert.equal(connect.mock.callCount(), 0, 'the fallback was asked'))
+  return new PostgresLockProvider({ pool: { connect, totalCount: 0 } })
+}
+
 const local = { fallback: 'local' }
 
 test('a FallbackLock does not use its fallback while it is still connecting to the nodes for the first time', async (t) => {
   const between = await startProxies(t, await startCluster(t))
   for (const proxy of between) proxy.toClient.hold()
-  const redlock = createRedlock(t, getUrls(between), { connectTimeout: 60_000, fallback: forbidden })
+  const redlock = createRedlock(t, getUrls(between), { connectTimeout: 60_000, fallback: createForbidden(t) })
   await assert.rejects(redlock.acquire(uniqueKey(), 5000, { wait: 100 }), QuorumUnavailableError)
   const trying = redlock.tryAcquire(uniqueKey(), 20_000)
   for (const proxy of between) proxy.toClient.pass()
@@ -51,7 +56,7 @@ describe('with unreachable nodes', () => {
     await assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: 0 }), QuorumUnavailableError)
   })
 
-  test("during an outage, a semaphore keeps its limit with the 'local' fallback, but is refused with a custom fallback", async (t) => {
+  test("during an outage, a semaphore keeps its limit with the 'local' fallback, but is refused with a Postgres fallback", async (t) => {
     const redlock = createRedlock(t, await getUnreachableUrls(), local)
     const key = uniqueKey()
     let [running, most] = [0, 0]
@@ -64,12 +69,12 @@ describe('with unreachable nodes', () => {
     const options = { limit: 2, wait: 30_000 }
     await Promise.all(Array.from({ length: 6 }, () => redlock.withLock(key, 5000, callback, options)))
     assert.equal(most, 2)
-    const other = createRedlock(t, await getUnreachableUrls(), { fallback: forbidden })
+    const other = createRedlock(t, await getUnreachableUrls(), { fallback: createForbidden(t) })
     await assert.rejects(other.acquire(key, 5000, { limit: 2, wait: 0 }), QuorumUnavailableError)
   })
 
   test('a FallbackLock rejects without using its fallback if it is closed, the signal is aborted or an argument is invalid', async (t) => {
-    const redlock = await openWithNodesDown(t, { fallback: forbidden })
+    const redlock = await openWithNodesDown(t, { fallback: createForbidden(t) })
     const key = uniqueKey()
     const reason = new Error('enough')
     await assert.rejects(redlock.acquire(key, 1000, { signal: AbortSignal.abort(reason) }), (error) => error === reason)
@@ -80,14 +85,17 @@ describe('with unreachable nodes', () => {
     await assert.rejects(redlock.withLock(key, 1000, assert.fail), RedlockClosedError)
   })
 
-  test('the FallbackLock constructor rejects an invalid fallback without printing its value', () => {
+  test('the FallbackLock constructor rejects an invalid fallback without printing its value', (t) => {
+    const redlock = createRedlock(t, 'memory')
     for (const [fallback, got] of [
       ['redis://:secret@a', 'a string'],
       [null, 'null'],
-      [{}, 'an object'],
+      [{ acquire() {}, withLock() {} }, 'an object'],
+      [Object.create(Redlock.prototype), 'an instance of Redlock'],
+      [createRedlock(t, 'memory', local), 'an instance of FallbackLock'],
     ]) {
-      const message = `the fallback must be 'local' or a FallbackProvider (an object with acquire and withLock); got ${got}`
-      assert.throws(() => new FallbackLock(new Redlock({ nodes: 'memory' }), fallback), { message })
+      const message = `the fallback must be 'local', another Redlock or a PostgresLockProvider; got ${got}`
+      assert.throws(() => new FallbackLock(redlock, fallback), { name: 'TypeError', message })
     }
   })
 
@@ -101,7 +109,7 @@ describe('with nodes that answer', () => {
   const cluster = useCluster(3)
 
   test('a FallbackLock does not use its fallback just because another caller holds the lock', async (t) => {
-    const redlock = await connectAllNodes(t, cluster.urls, { fallback: forbidden })
+    const redlock = await connectAllNodes(t, cluster.urls, { fallback: createForbidden(t) })
     const key = uniqueKey()
     await redlock.withLock(key, 20_000, async (lock) => {
       assert.equal(lock.degraded, false)

@@ -8,7 +8,7 @@ const { Model } = require('../../property/model/model')
 const { inRealTime } = require('../../property/model/backends')
 const { FallbackLock, Redlock } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
-const { getUnreachableUrls, toMinimalProvider } = require('./unreachable-nodes')
+const { getUnreachableUrls } = require('./unreachable-nodes')
 const { Pool, PostgresLockProvider, usePostgres } = require('./postgres')
 const { PATIENT } = require('../../helpers/timeouts')
 
@@ -22,28 +22,22 @@ const fallbacks = {
   'another Redlock': (name) => new Redlock({ nodes: `memory:${name}`, ...PATIENT, restartGuard: false }),
 }
 
-async function open(provide, name, isWrapped) {
+async function open(provide, name) {
   const nodes = await getUnreachableUrls()
   const pools = [0, 1].map(() => new Pool({ connectionString: server.url, max: 40 }))
-  const clients = pools.map((pool) => {
-    const provider = provide(name, pool)
-    return new FallbackLock(new Redlock({ nodes }), isWrapped ? toMinimalProvider(provider) : provider)
-  })
+  const clients = pools.map((pool) => new FallbackLock(new Redlock({ nodes }), provide(name, pool)))
   for (const client of clients) await waitFor(() => client.stats().nodes.every(({ state }) => state === 'down'))
   const closed = () => Promise.all(pools.map((pool) => pool.end()))
   return new Model(clients, { ...inRealTime, fencing: false, hasAllOptions: false, isDegraded: true, closed })
 }
 
 for (const [what, provide] of Object.entries(fallbacks)) {
-  for (const isWrapped of [false, true]) {
-    const how = isWrapped ? ' behind the minimal provider interface' : ''
-    describe(`random histories with ${what}${how}`, { concurrency: 4 }, () => {
-      for (let seed = 1; seed <= COUNT; seed += 1) {
-        let runs = 0
-        const start = () => open(provide, `${what} ${isWrapped} ${seed} ${++runs}`, isWrapped)
-        test(`a random sequence of lock calls matches the reference model when the fallback is ${what}${how} (seed ${seed})`, () =>
-          check(seed, start, STEPS))
-      }
-    })
-  }
+  describe(`random histories with ${what}`, { concurrency: 4 }, () => {
+    for (let seed = 1; seed <= COUNT; seed += 1) {
+      let runs = 0
+      const start = () => open(provide, `${what} ${seed} ${++runs}`)
+      test(`a random sequence of lock calls matches the reference model when the fallback is ${what} (seed ${seed})`, () =>
+        check(seed, start, STEPS))
+    }
+  })
 }

@@ -26,13 +26,6 @@ async function openWithNodesDown(t, options = {}) {
 /** Whether the fallback, and not the nodes, gives a lock to a call with these options. */
 const fallsBack = (redlock, options) => redlock.withLock(uniqueKey(), 20_000, (lock) => lock.degraded, options)
 
-/** Wraps a provider so that it exposes only close() and the methods that FallbackProvider requires. */
-const toMinimalProvider = (provider) => ({
-  close: (...args) => provider.close(...args),
-  acquire: (...args) => provider.acquire(...args),
-  withLock: (...args) => provider.withLock(...args),
-})
-
 /** Returns an array that collects the `degraded` events of `redlock`. */
 function recordDegradedEvents(redlock) {
   const changes = []
@@ -40,4 +33,4 @@ function recordDegradedEvents(redlock) {
   return changes
 }
 
-module.exports = { getUnreachableUrls, openWithNodesDown, fallsBack, toMinimalProvider, recordDegradedEvents }
+module.exports = { getUnreachableUrls, openWithNodesDown, fallsBack, recordDegradedEvents }

@@ -42,6 +42,14 @@ test("two copies of the package in one thread share in-memory locks and recognis
   await Promise.all([one.close(), other.close({ timeout: 0 })])
 })
 
+test('a FallbackLock refuses a fallback from another copy of the package, and says so', async (t) => {
+  const other = require(await install(t))
+  const [redlock, fallback] = [cjs, other].map(({ Redlock }) => new Redlock({ nodes: 'memory' }))
+  t.after(() => Promise.all([redlock.close(), fallback.close()]))
+
+  assert.throws(() => new cjs.FallbackLock(redlock, fallback), { name: 'TypeError', message: /another copy/ })
+})
+
 test('two copies of the package share in-memory locks even if /proc cannot be read', async (t) => {
   const script = `
     const fs = require('node:fs')

@@ -7,6 +7,7 @@ import { test } from 'node:test'
 import { inspect } from 'node:util'
 import { NestFactory } from '@nestjs/core'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
+import { PostgresLockProvider, type PostgresPool } from 'quorlock/postgres'
 import {
   anotherCopy,
   freePort,
@@ -149,16 +150,16 @@ test('the first log line explains how to start Redis when localhost refuses the 
 test('RedlockModule logs a single warning when both Redis and the fallback fail to grant a lock', async (t) => {
   const logger = new Recorder()
   const nodes = `redis://127.0.0.1:${await freePort()}`
-  const fail = () => Promise.reject(new Error('no database'))
-  const settings = { nodes, fallback: { acquire: fail, withLock: fail }, logger }
+  const pool: PostgresPool = { connect: (done) => done(new Error('no database'), undefined), totalCount: 0 }
+  const settings = { nodes, fallback: new PostgresLockProvider({ pool }), logger }
   const redlock = (await start(t, { imports: [RedlockModule.forRoot(settings)] })).get(RedlockService, {
     strict: false,
   })
   await assert.rejects(redlock.acquire('lock:a', 1000, { wait: 1000 }))
   await assert.rejects(redlock.withLock('lock:b', 1000, () => assert.fail(), { wait: 1000 }))
   const refused = logger.lines.filter((line) => line.includes('got no lock'))
-  const why = 'could not lock "lock:a": too few nodes are available, and the fallback has failed: no database'
-  assert.deepEqual(refused, [`warn [Redlock] a call got no lock: ${why}`])
+  assert.equal(refused.length, 1)
+  assert.match(refused[0] ?? '', /^warn .* could not lock "lock:a": .* the fallback has failed: .*no database/)
 })
 
 test('RedlockModule logs a separate warning for each key that Redis denies permission to use', async (t) => {
