@@ -20,5 +20,5 @@ test('a loss that only the release discovers causes a warning, even if the callb
   await redlock.withLock(uniqueKey(), 60_000, work, { wait: 60_000 })
 
   await new Promise(setImmediate)
-  assert.match(warnings.join(), /too late for lock\.signal/)
+  assert.equal(warnings.length, 1)
 })

@@ -8,7 +8,6 @@ const { describe, test } = require('node:test')
 const { setUp, startCluster, stateOf, waitUntilFree, waitUntilOnAllNodes, SHORT_NODE_TIMEOUT } = require('./fault')
 const { connectAllNodes, enableRestartGuard, FallbackLock, uniqueKey } = require('../helpers/quorlock')
 const { GROUP, startSentinels } = require('../helpers/topologies')
-const { captureWarnings } = require('../helpers/warnings')
 const { Child } = require('../../testbed/child')
 const { waitFor } = require('../../testbed/wait')
 const { PATIENT } = require('../helpers/timeouts')
@@ -76,22 +75,6 @@ describe('a lock in transit', { concurrency: 3 }, () => {
 
     assert.deepEqual(reasons, ['gone', 'gone'])
     assert.equal(redlock.stats().lost, 2)
-  })
-
-  test('a loss that transfer() has thrown causes no warning', async (t) => {
-    const warnings = captureWarnings(t, 'LOST')
-    const cluster = await startCluster(t)
-    const redlock = await connectAllNodes(t, cluster.urls, { restartGuard: false })
-
-    const call = redlock.withLock(uniqueKey(), 60_000, async (lock) => {
-      await waitUntilOnAllNodes(cluster, lock.key)
-      await cluster.all('DEL', lock.key)
-      return lock.transfer(EXPIRES_IN)
-    })
-
-    await assert.rejects(call, { name: 'LockLostError', reason: 'gone' })
-    await redlock.close()
-    assert.deepEqual(warnings, [])
   })
 
   test('a ticket survives a sender that exits or is killed', async (t) => {

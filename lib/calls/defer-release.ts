@@ -47,7 +47,6 @@ export function withDeferredRelease<T>(
       // The hook runs first, so that `fn` is never called if the hook throws.
       const result = createDeferred<T>()
       const hookResult = deferRelease(release, result.promise)
-      if (throwIfLost) lease.suspendWarning()
       result.resolve((async () => fn(lock))())
 
       const checkedResult = throwIfLost ? rejectIfLost(lease, result.promise) : result.promise
@@ -67,16 +66,11 @@ export function withDeferredRelease<T>(
 
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */
 async function rejectIfLost<T>(lease: Lease, result: Promise<T>): Promise<T> {
-  try {
-    const value = await result
-    const loss = lease.findLoss()
-    if (loss === null) return value
+  const value = await result
 
-    lease.markObserved()
-    throw withResult(loss, value)
-  } finally {
-    lease.resumeWarning()
-  }
+  const loss = lease.findLoss()
+  if (loss !== null) throw withResult(loss, value)
+  return value
 }
 
 /** What the caller gets: the callback's result, or the Observable with which the hook has replaced it. */

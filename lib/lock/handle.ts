@@ -65,8 +65,8 @@ export class LockHandle implements TransferableLock {
     return this.#lease.transfer(expiresIn)
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    if ((await this.release()) === 'expired') this.#lease.warnIfUnobserved()
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#lease.dispose()
   }
 
   [Symbol.for('nodejs.util.inspect.custom')](_depth: number, options: InspectOptions, inspect: typeof nodeInspect) {

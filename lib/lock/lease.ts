@@ -17,8 +17,8 @@ import { MIN_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
 import { NO_VOTES } from '../errors/votes'
 import { channels, traceRelease } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
-import { findTicketConflict, type HoldOptions, type LockRequest, TIMING } from '../options/options'
-import { now, systemClock } from '../runtime/clock'
+import { findTicketConflict, type HoldOptions, type LockRequest } from '../options/options'
+import { now } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
 import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
@@ -50,12 +50,6 @@ export interface LeaseIssuer {
   onRunStart?(lease: Lease): void
   onRunEnd?(lease: Lease): void
 }
-
-const LOSS_HINT = 'To hear of the next loss, use lock.signal, the event "lost", or throwIfLost: true'
-const LOSS_HINT_AFTER_RELEASE = 'This showed too late for lock.signal. To get an error next time, use throwIfLost: true'
-const LOSS_HINT_WITH_THROW_IF_LOST =
-  'throwIfLost could not report this, because the call is still running, has failed with another error, or had already ' +
-  'returned. To hear of the next loss, use lock.signal or the event "lost"'
 
 /** The nodes' fencing tokens are positive, so every store refuses this one. */
 const DEGRADED_FENCING_TOKEN = -1
@@ -100,10 +94,8 @@ export abstract class Lease {
   #controller: AbortController | null = null
   /** Whether the callback of `withLock` is running. */
   #isRunning = false
-  /** Whether user code has read the signal, or has been informed of a loss in another way. */
+  /** Whether a loss reaches the user, through the signal or a listener. See `#warnIfUnobserved`. */
   #isObserved = false
-  /** Whether `throwIfLost` can still report a loss. Null for a call without that option. */
-  #canThrowLoss: boolean | null = null
 
   /** Settles the extension in flight. */
   #resolveExtension: ((result: LockHandle | Promise<never>) => void) | null = null
@@ -187,28 +179,23 @@ export abstract class Lease {
 
   /**
    * The callback's result or error passes through unchanged, even if the release fails. The exception is
-   * `throwIfLost: true`, which rejects the result of a callback that lost its lock. It never replaces an error, so the
-   * loss of a callback that has failed becomes a warning, as it does without the option.
+   * `throwIfLost: true`, which rejects the result of a callback that lost its lock.
    */
   async run<T>(fn: LockCallback<T>): Promise<T> {
     const { holdForTtl, throwIfLost } = this.#options
 
     this.#isRunning = true
     this.#issuer.onRunStart?.(this)
-    if (throwIfLost) this.suspendWarning()
 
     let result: T
     try {
       result = rejectLazyResult(await fn(this.lock))
-    } catch (error) {
-      if (throwIfLost) this.resumeWarning()
-      throw error
     } finally {
       this.#isRunning = false
 
       // Neither promise ever rejects, so an error of the callback cannot be replaced here.
       const outcome = await (holdForTtl ? this.#holdForTtl() : this.release())
-      if (outcome === 'expired') this.warnIfUnobserved()
+      if (this.#wasLost(outcome)) this.#warnIfUnobserved()
       this.#issuer.onRunEnd?.(this)
     }
 
@@ -232,7 +219,7 @@ export abstract class Lease {
 
   /** Returns the signal for the user, who learns of a loss from it unless it has aborted because of the release. */
   observeSignal(): AbortSignal {
-    if (this.#state !== RELEASED) this.markObserved()
+    if (this.#state !== RELEASED) this.#isObserved = true
     return this.signal
   }
 
@@ -343,6 +330,16 @@ export abstract class Lease {
     return this.#releasePromise ?? this.recordRelease(this.releaseInStore())
   }
 
+  /** Releases the lock for a caller who does not get to see the outcome. */
+  async dispose(): Promise<void> {
+    if (this.#wasLost(await this.release())) this.#warnIfUnobserved()
+  }
+
+  /** Whether the lock was lost before the release that had this outcome. */
+  #wasLost(outcome: ReleaseOutcome): boolean {
+    return outcome === 'expired' || this.#state === LOST
+  }
+
   /**
    * The lock stops counting as held now, and not only when the store replies. Callers update the signal before this, so
    * that an earlier loss becomes its reason.
@@ -404,10 +401,8 @@ export abstract class Lease {
     }
 
     const { ticket, outcome, getVotes } = this.transferInStore(expiresIn)
-    this.#state = RELEASED
+    this.#markReleased()
     this.#isTransferred = true
-    // A loss that turns up from now on rejects this call.
-    this.markObserved()
 
     const result = await this.#recordOutcome(outcome)
     if (result === 'transferred') return ticket
@@ -417,7 +412,6 @@ export abstract class Lease {
   /** @param inferredReason applies unless the store has reported a loss */
   #createTransferError(inferredReason: LostReason): LockLostError {
     const { reason = inferredReason, votes = NO_VOTES } = this.#lossError ?? {}
-    this.markObserved()
     return lostBeforeTransferError(this.#describeLoss(reason, votes))
   }
 
@@ -435,14 +429,15 @@ export abstract class Lease {
   /** Follows {@link markLost}, and runs user code: the listeners of the lock's signal and of the `lost` event. */
   reportLoss(reason: LostReason): void {
     const loss = { key: this.key, id: this.id, reason }
-    if (this.#emitter.isLossWatched) this.markObserved()
+    if (this.#emitter.isLossWatched) this.#isObserved = true
 
     this.#emitter.publishLoss(loss)
     this.#controller?.abort(this.#lossError)
     this.#emitter.emit('lost', loss)
 
-    // A withLock callback could miss the loss. After acquire(), release() reports it instead.
-    if (this.#isRunning) this.warnIfUnobserved()
+    // The warning cannot wait for the end of a callback, which may never come. After acquire(), release() reports the
+    // loss instead, and a lock that is never released may have been meant to expire.
+    if (this.#isRunning) this.#warnIfUnobserved()
   }
 
   #createLossError(reason: LostReason, votes: readonly Vote[]): LockLostError {
@@ -463,53 +458,24 @@ export abstract class Lease {
 
   /** Rejects if the lock was lost before its release, which has begun by now. The error carries `result`. */
   async #rejectIfLost(result: unknown): Promise<void> {
-    const outcome = await this.release()
-    if (outcome !== 'expired' && this.#state !== LOST) return
+    if (!this.#wasLost(await this.release())) return
 
     const reason = this.#lossError?.reason ?? 'expired'
     const votes = this.#lossError?.votes ?? NO_VOTES
-    this.markObserved()
     throw lostBeforeReleaseError(this.#describeLoss(reason, votes), result)
   }
 
-  // -- Warning of a loss that nobody has noticed
-
-  /** Records that the user has a way to learn of a loss, so that no warning is needed. */
-  markObserved(): void {
-    this.#isObserved = true
-  }
-
-  /** Holds the warning back for a while, because `throwIfLost` is going to reject the call instead. */
-  suspendWarning(): void {
-    this.#canThrowLoss = true
-  }
-
-  /** Undoes {@link suspendWarning} once the call can no longer be rejected, and warns of a loss in the meantime. */
-  resumeWarning(): void {
-    this.#canThrowLoss = false
-    if (this.#state === LOST) this.warnIfUnobserved()
-  }
-
   /**
-   * Reports a loss that no result and no error will show. One warning per process is enough, because it explains how to
-   * see all further losses.
+   * Warns of a loss, unless it has reached a listener of `lost` or a signal that the user has read. `throwIfLost` does not
+   * count, because the callback may hang or throw an error of its own. One warning per process is enough, because it
+   * explains how to see all further losses.
    */
-  warnIfUnobserved(): void {
-    if (this.#isObserved) return
-    if (this.#canThrowLoss) {
-      // The error has to wait for the end of the callback, which may never come.
-      systemClock.after(TIMING.lossWarningDelay, () => this.resumeWarning(), { unref: true })
-      return
-    }
-    if (!isFirstWarning('LOST')) return
+  #warnIfUnobserved(): void {
+    if (this.#isObserved || !isFirstWarning('LOST')) return
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
-    this.#emitter.warn('LOST', `${loss.message}. Some of its work may have run without it. ${this.#getLossHint()}`)
-  }
-
-  #getLossHint(): string {
-    if (this.#canThrowLoss !== null) return LOSS_HINT_WITH_THROW_IF_LOST
-    return this.#controller?.signal.reason instanceof ReleasedError ? LOSS_HINT_AFTER_RELEASE : LOSS_HINT
+    const hint = 'To hear of every loss, listen to the event "lost"'
+    this.#emitter.warn('LOST', `${loss.message}. Some of its work may have run without it. ${hint}`)
   }
 }
 

@@ -168,9 +168,6 @@ export const TIMING = {
   /** How long the exit of the process waits for replies to releases. Writing them can take another 100 ms per engine. */
   exitBudget: 100,
 
-  /** How long the warning about a lost lock waits for the callback to end, so that `throwIfLost` can report it instead. */
-  lossWarningDelay: 10_000,
-
   /**
    * How long a quorum must have been unavailable before calls that are already waiting go to the fallback. A second is
    * enough to reconnect, and still short for a waiting customer.

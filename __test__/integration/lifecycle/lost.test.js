@@ -19,7 +19,7 @@ describe('two locks are lost', { concurrency: 2 }, () => {
 
   test('when locks are lost and no code watches for that, one process warning explains how to detect a loss', async () => {
     const [warning, ...more] = await run('nobody')
-    assert.match(warning, /^QUORLOCK_LOST lost the lock "report": .* use lock\.signal, .*"lost", or throwIfLost: true$/)
+    assert.match(warning, /^QUORLOCK_LOST lost the lock "report": .* the event "lost"$/)
     assert.deepEqual(more, [])
   })
 
@@ -27,6 +27,7 @@ describe('two locks are lost', { concurrency: 2 }, () => {
     'end of the function': 'just before a withLock() callback returns',
     'deferred release': 'while their release is deferred',
     disposal: 'before `await using` disposes of them',
+    'disposal after close': 'to close() before `await using` disposes of them',
     'reusable lock': 'after they were acquired through createLock()',
   })) {
     test(`locks that are lost unnoticed ${when} cause one process warning`, async () => {
@@ -39,7 +40,6 @@ describe('two locks are lost', { concurrency: 2 }, () => {
     signal: 'the callback listens to lock.signal',
     event: "the 'lost' event has a listener",
     channel: 'the quorlock:lost channel has a subscriber',
-    caller: 'throwIfLost reports the loss to the caller',
     release: 'it was left to expire and is never released',
   }))
     test(`a lost lock causes no process warning if ${when}`, async () => assert.deepEqual(await run(who), []))

@@ -1,7 +1,7 @@
 'use strict'
 
-// What `throwIfLost` promises on every provider: a loss is thrown, or else it is a warning. The warning appears once per
-// process, so each test runs in a process of its own.
+// What `throwIfLost` promises on every provider: a loss is thrown if it can be, and is a warning in any case. The warning
+// appears once per process, so each test runs in a process of its own.
 
 const assert = require('node:assert/strict')
 const { execFile } = require('node:child_process')
@@ -42,8 +42,9 @@ function describeThrowIfLost(method, postgres) {
 
   describe(`${method} with throwIfLost`, { concurrency: 2 }, () => {
     for (const scenario of ['returns', 'deferred, returns']) {
-      test(`${method} with throwIfLost rejects, without a warning, if the lock is lost before ${SITUATIONS[scenario]}`, async () => {
-        assert.deepEqual(await run(scenario), { outcome: 'ERR_LOCK_LOST', warnings: [] })
+      test(`${method} with throwIfLost rejects and warns if the lock is lost before ${SITUATIONS[scenario]}`, async () => {
+        const { outcome, warnings } = await run(scenario)
+        assert.deepEqual([outcome, warnings.length], ['ERR_LOCK_LOST', 1])
       })
     }
 
@@ -51,7 +52,7 @@ function describeThrowIfLost(method, postgres) {
       test(`${method} with throwIfLost reports a lost lock as a warning if ${SITUATIONS[scenario]}`, async () => {
         const { outcome, warnings } = await run(scenario)
         assert.deepEqual([outcome, warnings.length], [expected, 1])
-        assert.match(warnings[0], /^lost the lock "report:\d+": .* throwIfLost could not report this/)
+        assert.match(warnings[0], /^lost the lock "report:\d+": /)
       })
     }
   })
