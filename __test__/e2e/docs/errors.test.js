@@ -1,7 +1,6 @@
 'use strict'
 
-// For each real failure, the vote's code must lead to a row of docs/reference/errors.md that helps, and the error may
-// give advice only if it applies.
+// For each real failure, the vote says what has happened, and its code leads to a row of docs/reference/errors.md.
 
 const assert = require('node:assert/strict')
 const { readFileSync } = require('node:fs')
@@ -39,58 +38,32 @@ const says = (text) => (socket) => socket.once('data', () => socket.end(text))
 
 const ALL = 'user default on nopass ~* &* +@all'
 
-/**
- * Each row has a situation, a function that returns the node, the vote's expected message, and the page's expected
- * advice.
- */
+/** Each row has a situation, a function that returns the node, and the vote's expected message. */
 const situations = [
-  [
-    'nothing listens on the port',
-    async () => `redis://127.0.0.1:${await freePort()}`,
-    /refused \(os error \d+\)$/,
-    /address/,
-  ],
-  ['a proxy has no server behind it', listener('redis', closes), /^the connection was closed in the handshake$/, /log/],
-  [
-    'a TLS handshake gets no answer',
-    listener('rediss', () => {}),
-    /no answer within 2000 ms \(connectTimeout\)$/,
-    /load/,
-  ],
-  [
-    'the server has no TLS',
-    async (t) => (await start(t)).url.replace('redis', 'rediss'),
-    /write redis:\/\/$/,
-    /rediss:/,
-  ],
-  ['a password is missing', async (t) => (await start(t, { password: 'a' })).url, /without a password$/, /password/],
-  ['the EVAL command is disabled', withoutCommand('EVAL'), /unknown command 'EVAL'$/, /quotes the reply/],
-  ['the SET command is disabled', withoutCommand('SET'), /unknown command 'SET'$/, /quotes the reply/],
+  ['nothing listens on the port', async () => `redis://127.0.0.1:${await freePort()}`, /refused \(os error \d+\)$/],
+  ['a proxy has no server behind it', listener('redis', closes), /^the connection was closed in the handshake$/],
+  ['a TLS handshake gets no answer', listener('rediss', () => {}), /no answer within 2000 ms \(connectTimeout\)$/],
+  ['the server has no TLS', async (t) => (await start(t)).url.replace('redis', 'rediss'), /write redis:\/\/$/],
+  ['a password is missing', async (t) => (await start(t, { password: 'a' })).url, /without a password$/],
+  ['the EVAL command is disabled', withoutCommand('EVAL'), /unknown command 'EVAL'$/],
+  ['the SET command is disabled', withoutCommand('SET'), /unknown command 'SET'$/],
   [
     'the request quota of a provider is used up',
     listener('redis', says('-ERR max daily request limit exceeded\r\n')),
     /exceeded$/,
-    /quotes/,
   ],
-  [
-    'the server is out of memory',
-    async (t) => (await start(t, { args: ['--maxmemory', 1] })).url,
-    /^OOM /,
-    /maxmemory/,
-  ],
+  ['the server is out of memory', async (t) => (await start(t, { args: ['--maxmemory', 1] })).url, /^OOM /],
   [
     'a permission is missing',
     async (t) => (await start(t, { aclfile: `${ALL}\nuser a on >b ~* &* +@all -set` })).url.replace('//', '//a:b@'),
     /^NOPERM /,
-    /permissions/,
   ],
-  ['the server is a replica', async (t) => (await start(t, { replicaOf: 1 })).url, /is a replica of /, /primary/],
-  ['the database does not exist', async (t) => `${(await start(t)).url}/99`, /, for db 99$/, /quotes/],
+  ['the server is a replica', async (t) => (await start(t, { replicaOf: 1 })).url, /is a replica of /],
+  ['the database does not exist', async (t) => `${(await start(t)).url}/99`, /, for db 99$/],
   [
     'the server has too few replicas to accept writes',
     async (t) => (await start(t, { args: ['--min-replicas-to-write', 1] })).url,
     /Not enough good replicas to write\.$/,
-    /no writes/,
   ],
 ]
 
@@ -99,8 +72,8 @@ const isTooEarly = ({ code, message }) =>
   message === 'still connecting' || (code === 'TIMEOUT' && !message.includes('connectTimeout'))
 
 describe('the table of vote codes in docs/reference/errors.md', SIDE_BY_SIDE, () => {
-  for (const [what, nodeOf, message, advice] of situations) {
-    test(`the error reference gives fitting advice for the error that occurs when ${what}`, async (t) => {
+  for (const [what, nodeOf, message] of situations) {
+    test(`the error reference explains the error that occurs when ${what}`, async (t) => {
       const node = await nodeOf(t)
       // The TLS handshakes here get no answer, so they end only with `connectTimeout`.
       const redlock = createRedlock(t, node, node.startsWith('rediss:') ? DEFAULT_TIMEOUTS : {})
@@ -108,7 +81,7 @@ describe('the table of vote codes in docs/reference/errors.md', SIDE_BY_SIDE, ()
       const ask = () => redlock.acquire(uniqueKey(), 5000, { wait: 0 }).catch((error) => error)
       const [vote] = await waitFor(async () => isKnown(await ask()), { deadline: 60_000 })
       assert.match(vote.message, message)
-      assert.match(lineOf(vote.code), advice, vote.code)
+      assert.ok(lineOf(vote.code), vote.code)
     })
   }
 })

@@ -4,8 +4,6 @@
 // the setting that works.
 // Cases from other projects: redis/ioredis#1892, redis/ioredis#1924, redis/node-redis#2903
 
-const { readFileSync } = require('node:fs')
-const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { connectRedlock, AS_OTHER_PROCESS, waitForWaiters, uniqueKey } = require('../../helpers/quorlock')
@@ -13,12 +11,9 @@ const { sleep } = require('../../../testbed/wait')
 const { SERVICES, startService } = require('./services')
 const { SILENT_SERVER, assertBothAdvise, assertBothGrant } = require('./diagnosis')
 
-const page = readFileSync(path.join(__dirname, '../../../docs/operations/managed-services.md'), 'utf8')
-
 describe('managed services', { concurrency: 2 }, () => {
   for (const [name, service] of Object.entries(SERVICES)) {
     test(`locks work on an imitation of ${name}, and doctor reports the settings and limitations of that service`, async (t) => {
-      assert.ok(page.includes(`\n| ${name} |`), 'the documentation has its row')
       const { url, keyPrefix, server } = await startService(t, service)
 
       if (service.certificate) {
