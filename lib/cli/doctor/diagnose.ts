@@ -2,12 +2,13 @@
 // test lock. Duplicates and quarantines only show when the servers are compared with each other.
 
 import type { NodeFailure } from '../../../src/binding/binding'
+import { formatFault } from '../../errors/faults'
 import { MAX_TTL_MS, parseOptions } from '../../options/options'
 import { loadNative } from '../../runtime/load-native'
 import type { Membership } from '../membership'
 import { CLUSTER_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
-import { classifyFailure, type ErrorState, type ExaminedNode, formatFailure, getUptimeMs } from './examine'
+import { classifyFailure, type ErrorState, type ExaminedNode, getUptimeMs } from './examine'
 
 /** As in `crates/core/src/membership/probation.rs`, a quorum that has started within this time is a cold start. */
 const COLD_START_WINDOW_MS = 2000
@@ -100,7 +101,7 @@ function describeError(node: ExaminedNode): Unhealthy | undefined {
     return { state: 'cluster', problem: `is part of a Redis Cluster: ${CLUSTER_HINT}` }
 
   if (lockError !== undefined && !isKeyPermissionError(lockError)) {
-    return { state: 'refusing', problem: `refuses locks: ${formatFailure(lockError)}` }
+    return { state: 'refusing', problem: `refuses locks: ${formatFault(lockError)}` }
   }
 
   if (node.hasVersionBarrier) {

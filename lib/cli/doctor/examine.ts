@@ -118,11 +118,6 @@ export function classifyFailure(failure: NodeFailure | undefined): ErrorState {
   }
 }
 
-/** Puts our error code before the message, unless that begins with a specific one of the server, such as `MISCONF`. */
-export function formatFailure({ code, message }: NodeFailure): string {
-  return /^(?!ERR )[A-Z]{3,} /.test(message) ? message : `${code} ${message}`
-}
-
 /** Adds what the server says about itself to `node`. */
 async function queryServer(node: ExaminedNode): Promise<void> {
   try {

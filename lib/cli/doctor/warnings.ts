@@ -1,11 +1,11 @@
 // The third step of `quorlock doctor`: lists the risks that do not keep a node from voting. Those are the client's own
 // warnings, and what no single client can see, such as processes that disagree about the nodes.
 
+import { formatFault } from '../../errors/faults'
 import { formatPrefix, type Membership } from '../membership'
 import { formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
 import { type DiagnosedNode, isKeyPermissionError, usesQuarantine } from './diagnose'
-import { formatFailure } from './examine'
 
 /** For this long after a server has restarted, a process that was cut off from it may still report its old id. */
 const STALE_REPORT_SECONDS = 60
@@ -39,17 +39,17 @@ function checkPermissions({ state, lockError, notifyError, fencingError }: Diagn
   const messages: string[] = []
 
   if (lockError !== undefined && isKeyPermissionError(lockError)) {
-    messages.push(`may refuse locks. This user could not acquire a test lock: ${formatFailure(lockError)}`)
+    messages.push(`may refuse locks. This user could not acquire a test lock: ${formatFault(lockError)}`)
   }
 
   if (state === 'up' && notifyError !== undefined && lockError === undefined) {
-    messages.push(`does not notify waiters with these credentials, so they poll: ${formatFailure(notifyError)}`)
+    messages.push(`does not notify waiters with these credentials, so they poll: ${formatFault(notifyError)}`)
   }
 
   if (state === 'up' && fencingError !== undefined) {
     messages.push(
       'refuses fenced locks with these credentials. Their scripts call MGET and TIME, and shared locks need TIME too: ' +
-        formatFailure(fencingError),
+        formatFault(fencingError),
     )
   }
 
