@@ -69,7 +69,6 @@ export const sidebar = [
     'redis-keys': 'Redis keys',
     migration: 'Migration',
     faq: 'FAQ',
-    glossary: 'Glossary',
   }),
   section(
     'Project',
