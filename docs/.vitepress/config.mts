@@ -25,6 +25,9 @@ const PAGES_OF_FILES: Record<string, string> = {
   'benchmarks/RESULTS.md': '/project/benchmarks.md',
 }
 
+/** Files in docs/ that have no page on the site: the table of contents for GitHub, and those for contributors. */
+const GITHUB_ONLY = ['README.md', 'ARCHITECTURE.md', 'DESIGN.md']
+
 /** Translates a link that works on GitHub into one that works on the site. */
 function translateLink(href: string, page: string): string | undefined {
   if (/^([a-z]+:|#|\/)/.test(href) || page.startsWith('api/')) return href
@@ -37,7 +40,9 @@ function translateLink(href: string, page: string): string | undefined {
 
   if (!existsSync(path.join(root, target))) throw new Error(`${source} has a broken link: ${href}`)
   if (target in PAGES_OF_FILES) return PAGES_OF_FILES[target] + hash
-  if (/^docs\/.*\.md$/.test(target)) return target.slice('docs'.length) + hash
+
+  const inDocs = target.match(/^docs\/(.*\.md)$/)?.[1]
+  if (inDocs && !GITHUB_ONLY.includes(inDocs)) return `/${inDocs}${hash}`
   return repository && `${repository}/blob/main/${target}${hash}`
 }
 
@@ -74,7 +79,7 @@ export default defineConfig({
   title: 'quorlock',
   description: 'Distributed locks for Node.js and NestJS: Redlock with a Rust core',
   base: process.env.QUORLOCK_DOCS_BASE ?? '/',
-  srcExclude: ['README.md'], // the table of contents for GitHub, which has no sidebar
+  srcExclude: GITHUB_ONLY,
   ignoreDeadLinks: 'localhostLinks',
   markdown: {
     anchor: { slugify: (text) => slug(text) }, // the same anchors as on GitHub

@@ -78,8 +78,6 @@ export const sidebar = [
       'project/changelog': 'Changelog',
       'project/security': 'Security',
       'project/contributing': 'Contributing',
-      ARCHITECTURE: 'Architecture',
-      DESIGN: 'Design decisions',
     },
     true,
   ),
