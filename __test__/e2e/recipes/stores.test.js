@@ -93,7 +93,7 @@ const stores = {
   },
 
   async Redis(suite) {
-    const script = fromPage(fs.readFileSync(path.join(root, 'examples/recipes/fence.lua'), 'utf8'))
+    const script = fs.readFileSync(path.join(root, 'examples/recipes/fence.lua'), 'utf8')
     const server = await RedisServer.start()
     suite.after(() => server.stop())
     const run = (...args) => server.command('EVAL', script, 1, ...args)

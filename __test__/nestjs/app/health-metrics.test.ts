@@ -209,7 +209,7 @@ test('RedlockMetricsModule records two Redlock instances separately in any impor
 
 test('RedlockMetricsModule finds the Redlock through its imports option, and fails at startup if there is no Redlock', async (t) => {
   const register = new client.Registry()
-  const redlock = RedlockModule.forRoot({ nodes: memory(), logger: false })
+  const redlock = RedlockModule.forRoot({ nodes: memory(), logger: false, isGlobal: false })
   const metrics = (imports: object[]) => RedlockMetricsModule.forRoot({ client, register, imports })
   const app = await start(t, { imports: [metrics([redlock])] })
   await app.get(RedlockService, { strict: false }).withLock('key', 1000, () => {})

@@ -90,6 +90,12 @@ for (const [how, options] of Object.entries({
   })
 }
 
+test('RedlockModule.forRootAsync() passes the name of a named instance to the options factory', async (t) => {
+  const reports = RedlockModule.forRootAsync({ name: 'reports', imports: [OptionsModule], useExisting: Options })
+  const app = await start(t, { imports: [reports] })
+  assert.deepEqual(app.get(Options, { strict: false }).requestedNames, ['reports'])
+})
+
 test('feature modules get the same Redlock whether or not they import RedlockModule, unless isGlobal is false', async (t) => {
   class Other extends Clerk {}
   const feature = moduleOf({ imports: [RedlockModule], providers: [Clerk] })

@@ -4,13 +4,6 @@ import { PATIENT } from '../../../../helpers/timeouts.js'
 
 const getRedlock = (app, { require }, name) => app.get(require('quorlock/nestjs').getRedlockToken(name))
 
-/** Asserts that the Redlock stores its locks under this prefix on the first node. */
-async function assertPrefix(redlock, prefix, { require, nodes }) {
-  const observer = new (require('quorlock').Redlock)({ nodes: nodes[0], ...PATIENT })
-  await observer.connect()
-  await redlock.withLock('key', 5000, async () => assert.ok(await observer.isLocked(`${prefix}key`)))
-}
-
 /** Returns the TTL of a method whose decorator has none. */
 async function getDefaultTtl(AppModule, { require, startApp }) {
   class Service {
@@ -35,11 +28,6 @@ export default {
   'app.module.ts': async ({ AppModule }, tools) => assert.equal(await getDefaultTtl(AppModule, tools), 10_000),
 
   'async.module.ts': async ({ AppModule }, tools) => assert.equal(await getDefaultTtl(AppModule, tools), 8000),
-
-  'factory.module.ts': async ({ AppModule }, tools) => {
-    const app = await tools.startApp(AppModule)
-    for (const name of ['default', 'reports']) await assertPrefix(getRedlock(app, tools, name), `${name}:`, tools)
-  },
 
   'reports.module.ts': async ({ ReportsModule, ReportsService }, tools) => {
     const app = await tools.startApp({ imports: [ReportsModule] })

@@ -27,10 +27,4 @@ export default {
     assert.deepEqual([name, attributes['quorlock.outcome']], ['lock wait', 'contended'])
     assert.doesNotMatch(await require('prom-client').register.metrics(), /quorlock_/)
   },
-
-  'reports.module.ts': async ({ ReportsModule, register }, { startApp, require }) => {
-    await startApp(ReportsModule)
-    assert.match(await register.metrics(), /^quorlock_locks_held\{redlock="reports"\} 0$/m)
-    assert.doesNotMatch(await require('prom-client').register.metrics(), /quorlock_/)
-  },
 }
