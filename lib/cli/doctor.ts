@@ -25,8 +25,8 @@ export const command: Command<JsonOption> = {
   options: { json: JSON_OPTION },
   exitCodes: {
     0: 'all nodes are healthy, and there are no warnings',
-    1: 'locks are granted, but a node is unhealthy or there are warnings',
-    2: 'no locks can be granted',
+    1: 'a node is unhealthy or quarantined, or there are warnings',
+    2: 'too few nodes can vote, so no locks can be granted',
   },
   run,
 }

@@ -14,8 +14,6 @@ const SCAN_TIMEOUT_MS = 300
 
 /** A membership, as one node stores it. */
 export interface Membership extends MembershipField {
-  /** The node on which it was found. */
-  nodeName: string
   prefix: string
   /** The time since a process last reported this membership. */
   ageSeconds: number
@@ -68,7 +66,7 @@ async function readFromNode(node: MembershipNode, onlyPrefixes: string[] | undef
     if (!Array.isArray(hash)) return []
 
     const fields = hash as HashField[]
-    return parseMemberships(fields, server).map((membership) => ({ nodeName: node.name, prefix, ...membership }))
+    return parseMemberships(fields, server).map((membership) => ({ prefix, ...membership }))
   })
 }
 
@@ -76,7 +74,7 @@ async function readFromNode(node: MembershipNode, onlyPrefixes: string[] | undef
 function parseMemberships(
   fields: HashField[],
   server: { runId: string; uptimeSeconds: number },
-): Omit<Membership, 'nodeName' | 'prefix'>[] {
+): Omit<Membership, 'prefix'>[] {
   return fields.flatMap(([name, reportedAt]) => {
     const field = loadNative().parseMembershipField(name)
     if (field === null || !server.runId.startsWith(field.storedBy)) return []

@@ -32,10 +32,6 @@ export class PendingCalls {
   readonly #calls = new Set<PendingCall>()
   #waitLimitMs: number | null = null
 
-  get count(): number {
-    return this.#calls.size
-  }
-
   /** Runs `work`, and settles as it does, unless the call is cancelled first. */
   run<T>(
     { key, signal }: { readonly key: LockKey; readonly signal: AbortSignalLike | null },

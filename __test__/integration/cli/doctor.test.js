@@ -175,6 +175,26 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /^Locks are granted by 2 of 3 nodes[\s\S]* is the same server as node 1[\s\S]* DUPLICATE /)
   })
 
+  test('doctor warns about a server that replies more slowly than the default nodeTimeout', async (t) => {
+    const { ports } = await startCluster(t, 1)
+    const proxy = await TcpProxy.start(ports[0])
+    t.after(() => proxy.stop())
+    proxy.toClient.delay(260)
+    const { code, stdout } = await quorlock([proxy.url], 'doctor')
+    assert.match(stdout, /takes .* to reply\. By default, services wait for 250 ms/)
+    assert.equal(code, 1)
+  })
+
+  test('doctor does not take two restarted servers for new ones while the third is down', async (t) => {
+    const { urls, servers } = await startCluster(t)
+    const redlock = await connectAllNodes(t, urls)
+    await servers[2].stop()
+    await Promise.all(servers.slice(0, 2).map((server) => server.restart()))
+
+    await waitFor(async () => (await quorlock(urls, 'doctor')).code === 2)
+    assert.ok(redlock.stats().nodes.every(({ state }) => state !== 'up'))
+  })
+
   test('doctor and a client agree on the remaining quarantine after two of three nodes have restarted', async (t) => {
     const { urls, servers } = await startCluster(t)
     const redlock = await connectAllNodes(t, urls, { fencing: true })

@@ -158,7 +158,7 @@ function seemsNew(node: ExaminedNode, { usable, isComplete, rules, memberships }
   if (guarded.some((membership) => !listsServer(membership) && !isTrustedUnder(membership.prefix))) return false
   if (trusting.length > 0 || isComplete) return true
 
-  // Such a membership may be on a node that is missing, unless this is a cold start.
+  // Such a membership may be on a node that is missing, unless no process is known and this is a cold start.
   const peers = usable.filter((other) => Math.abs(getUptimeMs(other) - getUptimeMs(node)) <= COLD_START_WINDOW_MS)
-  return peers.length >= rules.quorum
+  return guarded.length === 0 && peers.length >= rules.quorum
 }

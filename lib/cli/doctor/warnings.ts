@@ -2,8 +2,9 @@
 // warnings, and what no single client can see, such as processes that disagree about the nodes.
 
 import { formatFault } from '../../errors/faults'
+import { parseOptions } from '../../options/options'
 import { formatPrefix, type Membership } from '../membership'
-import { formatNames, pluralize } from '../print'
+import { formatDuration, formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
 import { type DiagnosedNode, isKeyPermissionError, usesQuarantine } from './diagnose'
 
@@ -22,6 +23,7 @@ export function findNodeWarnings(nodes: DiagnosedNode[]): Finding[] {
     const messages = [
       ...(node.clientWarnings ?? []).flatMap(({ isEviction, message }) => (isEviction ? [] : message)),
       ...(node.warnings ?? []),
+      ...checkRoundTrip(node),
       ...checkPermissions(node),
     ]
     return messages.map((text) => ({ about: node.name, text }))
@@ -33,6 +35,13 @@ export function findEvictionNotes(nodes: DiagnosedNode[]): Finding[] {
   return nodes.flatMap(({ name, clientWarnings = [] }) =>
     clientWarnings.flatMap(({ isEviction, message }) => (isEviction ? { about: name, text: message } : [])),
   )
+}
+
+/** The test lock has a generous timeout, so it succeeds on a node that is too slow for a client with the defaults. */
+function checkRoundTrip({ state, rttMs = 0 }: DiagnosedNode): string[] {
+  const { nodeTimeout } = parseOptions({ nodes: 'memory' }).native
+  if (state !== 'up' || rttMs < nodeTimeout) return []
+  return [`takes ${formatDuration(rttMs)} to reply. By default, services wait for ${nodeTimeout} ms (nodeTimeout).`]
 }
 
 function checkPermissions({ state, lockError, notifyError, fencingError }: DiagnosedNode): string[] {
