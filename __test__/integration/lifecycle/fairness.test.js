@@ -5,6 +5,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { setImmediate: nextTurn } = require('node:timers/promises')
+const { TestRedlock } = require('../../../dist/testing')
 const { useCluster } = require('../../../testbed/cluster')
 const { blockEventLoop } = require('../../../testbed/wait')
 const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
@@ -36,12 +37,14 @@ test('the event loop keeps turning, even if each reply arrives while the previou
   assert.ok(most <= 20, `${most} cycles ran without a timer in between`)
 })
 
-test('in a process with few calls, each one is answered from memory in the turn in which it is sent', async (t) => {
-  const redlock = await connectAllNodes(t, 'memory')
+// Only a TestRedlock has no I/O thread, which may get to a completion first and then has to wake the event loop.
+test('in a process with few calls, no completion has to wait for the next turn of the event loop', async (t) => {
+  const redlock = new TestRedlock()
+  t.after(() => redlock.close({ timeout: 0 }))
 
   for (let call = 0; call < CYCLES; call++) {
     await nextTurn()
-    const first = await Promise.race([redlock.acquire(uniqueKey(), 30_000), nextTurn('turn')])
+    const first = await Promise.race([nextTurn('turn'), redlock.acquire(uniqueKey(), 30_000)])
     assert.notEqual(first, 'turn', `call ${call}`)
   }
 })
