@@ -1,7 +1,8 @@
 'use strict'
 
-// The quick start of README.md works in an application as `nest new` makes it, and does what the page says.
-// With QUORLOCK_TEST_NEST_CLI=latest, npm installs the newest versions of the template and of Nest.
+// The quick start of README.md works in an application as `nest new` makes it, and does what the page says. The
+// documentation has the same steps. With QUORLOCK_TEST_NEST_CLI=latest, npm installs the newest versions of the template
+// and of Nest.
 
 const assert = require('node:assert/strict')
 const http = require('node:http')
@@ -17,10 +18,12 @@ const {
   addSample,
   checkQuickStart,
   code,
+  read,
   readSample,
   replaced,
   sendOrders,
   startApplication,
+  readSteps,
 } = require('./quick-start')
 
 const version = process.env.QUORLOCK_TEST_NEST_CLI
@@ -66,6 +69,11 @@ async function order(address) {
   const response = await fetch(`http://${address}/orders/book`, { method: 'POST' })
   return `${response.status} ${response.ok ? await response.text() : (await response.json()).message}`
 }
+
+test('the NestJS quick start of the documentation has the steps of the README, word for word', () => {
+  const [, section] = read('docs/start/nestjs.md').match(/^## Lock a method\n\n(.*?)^## /ms)
+  assert.equal(section, readSteps('README.md'))
+})
 
 /** The first application. The last tests use it again. */
 let first

@@ -15,8 +15,9 @@ const { readSamples, withPatientTimeouts } = require('./samples')
 
 const DEADLINE = 120_000
 
-const readme = fs.readFileSync(path.join(root, 'README.md'), 'utf8')
-const [steps] = readme.match(/^Add these two files\..*?^Now remove .*?\n\n/ms)
+const read = (page) => fs.readFileSync(path.join(root, page), 'utf8').replaceAll(/^<!-- sample: .*\n/gm, '')
+const readSteps = (page) => read(page).match(/^Add these two files\..*?^Now remove .*?\n\n/ms)[0]
+const steps = readSteps('README.md')
 
 const readSample = (file) => readSamples(['README.md']).find(({ name }) => name === file).code
 const code = readSample('src/orders.ts')
@@ -85,8 +86,10 @@ module.exports = {
   addSample,
   checkQuickStart,
   code,
+  read,
   readSample,
   replaced,
   sendOrders,
   startApplication,
+  readSteps,
 }
