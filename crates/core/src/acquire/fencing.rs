@@ -113,6 +113,11 @@ impl TokenNegotiation {
             return (proposed, false);
         }
 
+        // With more than three nodes, several wrong clocks may have come first, and the others may yet outvote them.
+        let may_be_outvoted = spread > MAX_CLOCK_SPREAD_US
+            && median_clock.abs_diff(own_clock) > MAX_CLOCK_SPREAD_US
+            && tally.has_pending();
+
         // Only the nodes that have granted the lock, or still may, can record tokens.
         let votes = tally.votes().iter().enumerate();
         let mut fences: Vec<u64> = votes
@@ -130,7 +135,7 @@ impl TokenNegotiation {
             !is_far_ahead(&quorum_fence) || fences.iter().filter(|fence| is_far_ahead(fence)).count() > 1;
 
         let first = median_clock.max(quorum_fence.max(plausible_fence).saturating_add(1));
-        (TokenRange::starting_at(first), is_clock_reliable && is_fence_reliable)
+        (TokenRange::starting_at(first), is_clock_reliable && !may_be_outvoted && is_fence_reliable)
     }
 }
 

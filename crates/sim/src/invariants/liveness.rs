@@ -151,7 +151,10 @@ impl Simulation {
     /// Whether the servers' wall clocks differ by more than 5 s. A process with a wrong clock may then need an extra
     /// round to learn the time.
     pub(crate) fn are_server_clocks_far_apart(&self) -> bool {
-        self.plan.server_clock_spread() > 5 * SECOND
+        let walls = self.plan.servers.iter().map(|clock| clock.wall);
+        let earliest = walls.clone().min().unwrap_or(0);
+        let latest = walls.max().unwrap_or(0);
+        latest - earliest > 5_000_000
     }
 
     /// Returns an upper bound on the time for which a newly connected server has no vote.

@@ -154,25 +154,18 @@ impl Simulation {
 
         let call = &self.calls.all[index];
         let permit = call.hold.as_ref().map_or(0, |hold| hold.permit);
-        let must_increase = self.plan.fault_model == FaultModel::WithinAssumptions && !self.may_clocks_outlast_fences();
         for key in key_indices(call.op.keys) {
             let earlier_tokens = self.tokens.entry(permit_index(key, permit)).or_default();
             let is_larger = earlier_tokens.last().is_none_or(|largest| token > *largest);
             let is_unique = earlier_tokens.insert(token);
 
-            if !is_larger && must_increase {
+            if !is_larger && self.plan.fault_model == FaultModel::WithinAssumptions {
                 let message = format!("call {index} has token {token}, which does not exceed all earlier tokens");
                 self.violate("tokens_increase", message);
             } else if !is_unique && self.plan.fault_model != FaultModel::LosesFences {
                 self.violate("tokens_unique", format!("call {index} has token {token}, which an earlier holder had"));
             }
         }
-    }
-
-    /// Whether a fence may have expired while a clock is wrong by an hour, which the guarantees exclude.
-    fn may_clocks_outlast_fences(&self) -> bool {
-        const HOUR: Time = 3600 * SECOND;
-        self.now > HOUR && self.plan.server_clock_spread() > HOUR
     }
 
     /// Checks one half of `local_fairness` for a new holder: no earlier call of its process still waits for the key.

@@ -81,13 +81,6 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// By how much the wall clocks of the servers differ at the start.
-    pub(crate) fn server_clock_spread(&self) -> Time {
-        let walls_us = self.servers.iter().map(|clock| clock.wall);
-        let spread_us = walls_us.clone().max().unwrap_or(0) - walls_us.min().unwrap_or(0);
-        (spread_us as Time).saturating_mul(1000)
-    }
-
     /// Returns the nodes that a process uses, in the order in which its engine indexes them.
     pub(crate) fn nodes_used_by(&self, process: usize) -> Vec<usize> {
         if let Some(membership) = self.memberships.get(process) {
