@@ -91,8 +91,12 @@ impl Acquisition {
         let Some(backfill) = &mut self.variations.backfill else { return };
         let previous_key = core::mem::replace(&mut backfill.awaited_key, awaited_key);
 
-        // A key that is kept on a minority would keep no rival out, and only stop its holder from replicating the lock.
-        let is_won = |key: &usize| self.round.tally().result_for(*key, context.quorum()) == VoteResult::Granted;
+        // A key that a node has refused may go to a rival after all, whom the kept copies would stop from replicating
+        // its lock.
+        let tally = self.round.tally();
+        let is_won = |key: &usize| {
+            tally.result_for(*key, context.quorum()) == VoteResult::Granted && !tally.refused_keys().contains(*key)
+        };
         let count = (0..awaited_key.unwrap_or(0)).take_while(is_won).count();
         if count > 0 {
             backfill.kept = Some(Box::new(lock.split_off_first(&mut context.common.redlock, count)));
@@ -100,6 +104,14 @@ impl Acquisition {
         // Its entries are ordered by the time that it has waited, so it loses nothing by leaving the queues.
         if awaited_key != previous_key && (previous_key.is_some() || self.is_queued_remotely()) {
             self.dequeue_remote(context.common, context.call);
+        }
+    }
+
+    /// Gives the kept keys back if a vote that arrives after the round refuses one of them.
+    pub(super) fn on_late_refusal(&mut self, context: &mut EngineContext, refused: KeyMask) {
+        let kept = self.variations.backfill.as_ref().and_then(|backfill| backfill.kept.as_ref());
+        if kept.is_some_and(|lock| refused.iter().any(|key| key < lock.keys.len())) {
+            self.give_back_keys(context);
         }
     }
 

@@ -118,15 +118,16 @@ fn a_call_keeps_its_earlier_keys_even_if_the_first_refusal_defeats_its_round() {
 }
 
 #[test]
-fn a_call_keeps_no_key_that_only_a_minority_has_granted() {
-    let mut fixture = Fixture::new(3);
-    fixture.report_down(2);
-    fixture.nodes[0].set_forever("book", OTHER_LOCK);
-    fixture.nodes.iter_mut().for_each(|node| node.set_forever("pen", OTHER_LOCK));
-    fixture.acquire(multi_key(&["book", "pen"]));
+fn a_call_keeps_no_key_that_a_node_has_refused_however_late() {
+    for refusing in 0..3 {
+        let mut fixture = Fixture::new(3);
+        fixture.nodes[refusing].set_forever("book", OTHER_LOCK);
+        fixture.nodes.iter_mut().for_each(|node| node.set_forever("pen", OTHER_LOCK));
+        fixture.acquire(multi_key(&["book", "pen"]));
 
-    fixture.run_for(ms(10));
-    assert_eq!(fixture.count_nodes_with("book"), 1);
+        fixture.run_for(ms(10));
+        assert_eq!(fixture.count_nodes_with("book"), 1, "node {refusing}");
+    }
 }
 
 #[test]
