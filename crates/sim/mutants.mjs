@@ -113,7 +113,7 @@ export const mutants = {
   OneClockFollowed: [
     'The client bases its tokens on the clock of whichever node replies first.',
     ['acquire/fencing.rs', medianClock, 'own_clock.clamp(clock_at(0), clock_at(last_index))'],
-    ['acquire/fencing.rs', 'is_clock_reliable && is_fence_reliable', 'true'],
+    ['acquire/fencing.rs', 'is_clock_reliable && !may_be_outvoted && is_fence_reliable', 'true'],
   ],
   FenceAtFirst: [
     'A server sets its fence to the first token of a range rather than the last.',
