@@ -98,9 +98,7 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
       isEnabled,
     })
 
-    const wrapper = createWrapper(method, where, args, behavior)
-    copyMetadata(method, wrapper)
-    descriptor.value = wrapper
+    replaceMethod(prototype as object, property, descriptor, createWrapper(method, where, args, behavior))
     return descriptor
   }
 }
@@ -136,7 +134,7 @@ export function validateMethod(
  * interceptor commits a transaction, the next holder reads the old data.
  */
 function assertNoInterceptor(method: Method, decorator: string, where: string): void {
-  const interceptors: object[] = Reflect.getOwnMetadata?.(INTERCEPTORS_METADATA, method) ?? []
+  const interceptors: object[] = Reflect.getMetadata?.(INTERCEPTORS_METADATA, method) ?? []
   if (interceptors.length === 0) return
 
   const names = interceptors.map((entry) => (typeof entry === 'function' ? entry : entry.constructor)?.name).join(', ')
@@ -175,8 +173,24 @@ function createWrapper(
 }
 
 /**
- * Copies `name`, `length`, any other properties and the metadata of `reflect-metadata` from a method to its wrapper.
+ * Puts the wrapper wherever the method was, so that neither Nest nor a later decorator can tell the two apart.
+ *
+ * Some readers look only at a function's own metadata, while Nest also finds what it inherits, so the wrapper both
+ * copies and inherits. And some decorators write to `prototype[property]` rather than to the descriptor, although the
+ * compiler updates that property only after the last decorator.
  */
+function replaceMethod(prototype: object, property: string | symbol, descriptor: PropertyDescriptor, wrapper: Method) {
+  const method: Method = descriptor.value
+  copyMetadata(method, wrapper)
+  Object.setPrototypeOf(wrapper, method)
+
+  descriptor.value = wrapper
+  if (Object.getOwnPropertyDescriptor(prototype, property)?.value === method) {
+    Object.defineProperty(prototype, property, { value: wrapper })
+  }
+}
+
+/** Copies the method's own properties, such as `name` and `length`, and its own metadata of `reflect-metadata`. */
 function copyMetadata(method: Method, wrapper: Method): void {
   for (const property of Reflect.ownKeys(method)) {
     if (property === 'prototype') continue
