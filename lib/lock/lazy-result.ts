@@ -9,7 +9,7 @@
 import { isGeneratorObject } from 'node:util/types'
 import { argError } from '../errors/arguments'
 
-const DOCS = 'See quorlock/docs/nestjs/locking-requests.md#streams'
+const DOCS = 'For a result that has to stay a stream, see quorlock/docs/nestjs/locking-requests.md#streams'
 
 /**
  * Returns the result of a callback unchanged, unless none of its work would run under the lock.
@@ -20,10 +20,7 @@ const DOCS = 'See quorlock/docs/nestjs/locking-requests.md#streams'
 export function rejectLazyResult<T>(result: T, name = 'the result of fn'): T {
   if (result === null || typeof result !== 'object') return result
 
-  if (isObservable(result)) {
-    const hint = 'add the option deferRelease: async (release, rows) => (await rows).pipe(finalize(release))'
-    throw lazyResultError(name, 'an Observable', `Await it with lastValueFrom(), or ${hint}`)
-  }
+  if (isObservable(result)) throw lazyResultError(name, 'an Observable', 'Await it with lastValueFrom()')
   if (isGenerator(result)) throw lazyResultError(name, 'a generator', 'Iterate over it under the lock')
   return result
 }

@@ -42,6 +42,9 @@ const DECORATOR_OPTIONS = ['ttl', 'redlockName', 'signal', ...CALL_OPTIONS]
 /** Where `@UseInterceptors` lists the interceptors of a method, in Nest 10, 11 and 12. */
 const INTERCEPTORS_METADATA = '__interceptors__'
 
+/** Nest's `mixin()` gives a class a random name, which users would not find in their code. */
+const MIXIN_NAME = /^[0-9a-f]{21}$/
+
 export function parseDecoratorArguments(
   decorator: string,
   key: LockKey | ((...args: never) => LockKey),
@@ -137,12 +140,18 @@ function assertNoInterceptor(method: Method, decorator: string, where: string): 
   const interceptors: object[] = Reflect.getMetadata?.(INTERCEPTORS_METADATA, method) ?? []
   if (interceptors.length === 0) return
 
-  const names = interceptors.map((entry) => (typeof entry === 'function' ? entry : entry.constructor)?.name).join(', ')
+  const names = interceptors.map(describeInterceptor).join(', ')
   throw new TypeError(
-    `${decorator} on ${where}: a decorator below it adds an interceptor (${names}), but Nest runs every interceptor ` +
-      'outside the lock, wherever it is written. If it begins a transaction, remove it, and begin and commit the ' +
-      `transaction inside the locked function. Only an interceptor that needs no lock may simply move above ${decorator}`,
+    `${decorator} on ${where}: a decorator below it, or before it in applyDecorators(), adds an interceptor (${names}), ` +
+      'but Nest runs every interceptor outside the lock, wherever it is written. If it begins a transaction, remove it, ' +
+      'and begin and commit the transaction inside the locked function. Only an interceptor that needs no lock may ' +
+      `simply move above ${decorator}, or after it in applyDecorators()`,
   )
+}
+
+function describeInterceptor(interceptor: object): string {
+  const name = (typeof interceptor === 'function' ? interceptor : interceptor.constructor)?.name
+  return MIXIN_NAME.test(name) ? 'a mixin, such as FileInterceptor() returns' : name
 }
 
 /** Creates the function that replaces the method. */

@@ -10,6 +10,7 @@ import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
 import { currentLock, getRedlockToken, WithLock } from 'quorlock/nestjs'
 import { DistributedCron, type DistributedCronOptions } from 'quorlock/nestjs/schedule'
 import { TestRedlock } from 'quorlock/testing'
+import { of } from 'rxjs'
 import { createDeferred, moduleOf, Recorder } from './support.js'
 
 const [SECOND, MINUTE, HOUR] = [1000, 60_000, 3_600_000]
@@ -88,6 +89,21 @@ test('a job that throws is logged by the scheduler, and no other replica repeats
   await pass(30 * SECOND)
   assert.deepEqual(runs, ['12:01:00'])
   assert.match(getProblems().join('\n'), /^error .* of the job$/)
+})
+
+test('a job that returns an Observable fails, with no advice about an option that jobs lack', async (t) => {
+  const { addReplica, pass, getProblems } = createCluster(t)
+  class Job {
+    @DistributedCron(EVERY_MINUTE, { name: 'job' })
+    run() {
+      return of('row')
+    }
+  }
+  await addReplica(Job)
+
+  await pass(30 * SECOND)
+  assert.match(getProblems().join(), /the result of Job\.run must not be lazy, .* lastValueFrom/)
+  assert.doesNotMatch(getProblems().join(), /deferRelease/)
 })
 
 test('a replica skips a tick that another has run, however late it fires', async (t) => {

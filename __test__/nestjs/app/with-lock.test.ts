@@ -7,6 +7,7 @@ import {
   applyDecorators,
   type CallHandler,
   Injectable,
+  mixin,
   SetMetadata,
   StreamableFile,
   UseInterceptors,
@@ -300,7 +301,7 @@ for (const [name, Locked] of Object.entries({ WithLock, TryWithLock })) {
       const descriptor = Object.getOwnPropertyDescriptor(Orders.prototype, 'place')
       Reflect.decorate(decorators as MethodDecorator[], Orders.prototype, 'place', descriptor)
     }
-    const locked = (Locked as (key: string) => unknown)('lock:book')
+    const locked = (Locked as (key: string) => unknown)('lock:book') as MethodDecorator
     const message = /Orders\.place: .*\(TransactionInterceptor\).* outside the lock, wherever it is written/
 
     for (const interceptor of [TransactionInterceptor, new TransactionInterceptor()]) {
@@ -308,7 +309,13 @@ for (const [name, Locked] of Object.entries({ WithLock, TryWithLock })) {
       assert.throws(() => declare(locked, Transaction), { name: 'TypeError', message })
       assert.throws(() => declare(locked, SetMetadata('between', true), Transaction), { message })
       declare(Transaction, locked)
+
+      assert.throws(() => declare(applyDecorators(Transaction, locked)), /or before it in applyDecorators\(\), adds/)
+      declare(applyDecorators(locked, Transaction))
     }
+
+    const Upload = mixin(class extends TransactionInterceptor {})
+    assert.throws(() => declare(locked, UseInterceptors(Upload)), /adds an interceptor \(a mixin, such as File/)
   })
 }
 
