@@ -9,7 +9,8 @@
 import { isGeneratorObject } from 'node:util/types'
 import { argError } from '../errors/arguments'
 
-const DOCS = 'For a result that has to stay a stream, see quorlock/docs/nestjs/locking-requests.md#streams'
+const GUIDE = 'quorlock/docs/nestjs/locking-requests.md'
+const STREAM_HINT = `For a result that has to stay a stream, see ${GUIDE}#streams`
 
 /**
  * Returns the result of a callback unchanged, unless none of its work would run under the lock.
@@ -20,14 +21,28 @@ const DOCS = 'For a result that has to stay a stream, see quorlock/docs/nestjs/l
 export function rejectLazyResult<T>(result: T, name = 'the result of fn'): T {
   if (result === null || typeof result !== 'object') return result
 
-  if (isObservable(result)) throw lazyResultError(name, 'an Observable', 'Await it with lastValueFrom()')
-  if (isGenerator(result)) throw lazyResultError(name, 'a generator', 'Iterate over it under the lock')
+  if (isObservable(result))
+    throw lazyResultError(name, 'an Observable', `Await it with lastValueFrom(). ${STREAM_HINT}`)
+  if (isGenerator(result)) throw lazyResultError(name, 'a generator', `Iterate over it under the lock. ${STREAM_HINT}`)
   return result
+}
+
+/**
+ * Like {@link rejectLazyResult}, but also refuses a function. Libraries such as ts-rest have a controller's method return
+ * its handler, which they call after the release. The callback of `withLock()` has no such second meaning.
+ */
+export function rejectLazyMethodResult<T>(result: T, name: string): T {
+  if (typeof result !== 'function') return rejectLazyResult(result, name)
+
+  const hint =
+    'If it is a handler that a library calls, take the lock inside it. If it needs no lock, wrap it in an object. ' +
+    `See ${GUIDE}#a-method-that-returns-its-handler`
+  throw lazyResultError(name, 'a function', hint)
 }
 
 function lazyResultError(name: string, actual: string, hint: string): Error {
   const expected = 'not be lazy, because its work would begin only after the lock has been released'
-  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, expected, `${actual}. ${hint}. ${DOCS}`)
+  return argError(TypeError, 'ERR_INVALID_ARG_VALUE', name, expected, `${actual}. ${hint}`)
 }
 
 /**

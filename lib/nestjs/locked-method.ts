@@ -6,7 +6,7 @@
 
 import { invalidArgType } from '../errors/arguments'
 import { MIN_TTL_MS, validateFunction, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
-import { rejectLazyResult } from '../lock/lazy-result'
+import { rejectLazyMethodResult } from '../lock/lazy-result'
 import { validateLockKey } from '../options/keys'
 import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/options'
 import type { LockKey, WithLockOptions } from '../types'
@@ -173,7 +173,7 @@ function createWrapper(
 
     const runMethod = async (): Promise<unknown> => {
       const result = await method.apply(this, args)
-      return callOptions.deferRelease === undefined ? rejectLazyResult(result, `the result of ${where}`) : result
+      return callOptions.deferRelease === undefined ? rejectLazyMethodResult(result, `the result of ${where}`) : result
     }
     return await callWithLockContext({ redlock, key, options, where }, runMethod, (callback) =>
       redlock[lockMethod](key, ttl, callback, options),

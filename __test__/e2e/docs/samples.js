@@ -18,6 +18,7 @@ const installed = {
   'testbed/packages/nest-11': [
     '@nestjs',
     '@nestjs-cls',
+    '@ts-rest',
     'bullmq',
     'nestjs-cls',
     'reflect-metadata',

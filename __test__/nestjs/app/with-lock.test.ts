@@ -355,6 +355,34 @@ test('@WithLock rejects a method that returns an Observable or a generator, and 
   assert.deepEqual(await exports.make(['a row']), ['a row'])
 })
 
+test('a locked method must not return a function, unless it is in an object or the release is deferred', async () => {
+  const handler = () => {}
+  class Orders {
+    @WithLock('lock:waiting')
+    async waiting(result: unknown) {
+      return result
+    }
+
+    @TryWithLock('lock:trying')
+    async trying(result: unknown) {
+      return result
+    }
+
+    @WithLock('lock:deferring', { deferRelease: (release) => release() })
+    async deferring() {
+      return handler
+    }
+  }
+  const { redlock, service } = await createWithTestRedlock(Orders)
+
+  for (const method of ['waiting', 'trying'] as const) {
+    await assert.rejects(service[method](handler), /must not be lazy, .* got a function\. .* wrap it in an object/)
+    assert.deepEqual(await service[method]({ handler }), { handler })
+  }
+  assert.equal(await service.deferring(), handler)
+  assert.equal(await redlock.withLock('lock:plain', 5000, () => handler), handler)
+})
+
 test('@WithLock without a ttl uses the defaultTtl of the module, even if that comes from a factory', async (t) => {
   @Injectable()
   class Configured {

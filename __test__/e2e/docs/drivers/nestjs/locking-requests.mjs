@@ -38,6 +38,11 @@ export default {
     })
   },
 
+  'orders.controller.ts': async ({ OrdersController }, tools) => {
+    const { redlock, request } = await serve({ controllers: [OrdersController] }, tools)
+    assert.match(await readAfterWait(redlock, 'lock:orders', () => request('orders')), /sold/)
+  },
+
   'catalog.controller.ts': async ({ CatalogController }, tools) => {
     const { redlock, request } = await serve({ controllers: [CatalogController] }, tools)
     const reindex = async () => (await request('catalog/reindex')).text()
