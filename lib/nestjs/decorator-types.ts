@@ -8,6 +8,12 @@ import type { Lock, WithLockOptions } from '../types'
 // biome-ignore lint/suspicious/noExplicitAny: see above
 export type AnyArgs = any[]
 
+/**
+ * Lets a method decorator that checks the signature of its method into Nest's `applyDecorators()`, which accepts class
+ * decorators too. Nobody can call this signature, since no `this` fits it, so every use with `@` is still checked.
+ */
+export type Composable = (this: never, target: unknown) => void
+
 /** The options of `@WithLock` and `@TryWithLock`. */
 export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal' | 'ticket'> {
   /**

@@ -23,7 +23,7 @@ export type { LockKey } from '../types'
 // The parts of which the types above are made
 
 export type { ModuleOptions, NoNodes, RegistrationOptions } from './module-options'
-export type { AnyArgs } from './decorator-types'
+export type { AnyArgs, Composable } from './decorator-types'
 export type {
   AddUndefined,
   AsyncMethod,

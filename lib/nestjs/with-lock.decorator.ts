@@ -2,21 +2,20 @@
 // is done in locked-method.ts.
 
 import type { LockKey } from '../types'
-import type { AnyArgs, WithLockDecoratorOptions } from './decorator-types'
+import type { AnyArgs, Composable, WithLockDecoratorOptions } from './decorator-types'
 import { createLockDecorator, parseDecoratorArguments } from './locked-method'
 
 /**
  * A decorator for a method that returns a promise, and whose parameters begin with `Args`, the parameters of the key
  * function. If `IsTry` is true, a call may be skipped, so the promise must allow `undefined`.
  */
-export type WithLockDecorator<Args extends AnyArgs, IsTry extends boolean> = <
-  MethodArgs extends [...Args, ...AnyArgs],
-  Result,
->(
-  target: IsTry extends true ? SkippableTarget<Result> : object,
-  property: string | symbol,
-  descriptor: LockedMethodDescriptor<Args, MethodArgs, Result>,
-) => PropertyDescriptor
+export interface WithLockDecorator<Args extends AnyArgs, IsTry extends boolean> extends Composable {
+  <MethodArgs extends [...Args, ...AnyArgs], Result>(
+    target: IsTry extends true ? SkippableTarget<Result> : object,
+    property: string | symbol,
+    descriptor: LockedMethodDescriptor<Args, MethodArgs, Result>,
+  ): PropertyDescriptor
+}
 
 /** Like `TypedPropertyDescriptor`, which demands the exact type of the method, and so would reject a generic one. */
 export interface LockedMethodDescriptor<Args extends AnyArgs, MethodArgs extends AnyArgs, Result> {
@@ -73,7 +72,10 @@ export function WithLock<Method extends AsyncMethod = UnspecifiedMethod, Args ex
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, false> {
   const args = parseDecoratorArguments('@WithLock()', key, options)
-  return createLockDecorator(args, { lockMethod: 'withLock', isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'withLock', isEnabled: isLockingEnabled }) as WithLockDecorator<
+    Args,
+    false
+  >
 }
 
 export declare namespace WithLock {
@@ -110,5 +112,8 @@ export function TryWithLock<Method extends AsyncMethod = UnspecifiedMethod, Args
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, true> {
   const args = parseDecoratorArguments('@TryWithLock()', key, options)
-  return createLockDecorator(args, { lockMethod: 'tryWithLock', isEnabled: isLockingEnabled })
+  return createLockDecorator(args, { lockMethod: 'tryWithLock', isEnabled: isLockingEnabled }) as WithLockDecorator<
+    Args,
+    true
+  >
 }

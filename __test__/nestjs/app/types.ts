@@ -1,7 +1,7 @@
 // What the compiler must refuse, and what it must know. Compiled with the tests, never run.
 // Cases from other projects: rnw-community/rnw-community#320
 
-import type { DynamicModule } from '@nestjs/common'
+import { applyDecorators, type DynamicModule, SetMetadata } from '@nestjs/common'
 import * as prom from 'prom-client'
 import { type Lock, Redlock } from 'quorlock'
 import {
@@ -112,6 +112,28 @@ export class Orders {
   async skippedNumber(): Promise<number> {
     return 1
   }
+}
+
+export const Bundled = () =>
+  applyDecorators(
+    DistributedCron('0 0 3 * * *', { name: 'report' }),
+    WithLock((order: Order) => `lock:${order.id}`),
+    TryWithLock('lock:skip'),
+    SetMetadata('team', 'billing'),
+  )
+
+// With `declaration: true`, the compiler must be able to name the types of these decorators.
+export const Nightly = DistributedCron('0 0 3 * * *', { name: 'report' })
+export const Locked = WithLock('lock')
+
+// @ts-expect-error only a method can be locked
+@Locked
+// @ts-expect-error only a method can be a job
+@Nightly
+export class NoMethod {
+  // @ts-expect-error a property is not a method
+  @Locked
+  place = async () => {}
 }
 
 export abstract class Repository<Entity extends { id: string }> {

@@ -188,7 +188,7 @@ test('@WithLock with a limit lets that many calls run at once', async () => {
   await Promise.all(calls)
 })
 
-for (const [name, Locked] of Object.entries({
+for (const [name, Locked] of Object.entries<MethodDecorator>({
   WithLock: WithLock('lock:mail'),
   TryWithLock: TryWithLock('lock:mail'),
 })) {
@@ -282,7 +282,7 @@ class Jobs {
     this.seen.push(currentLock()?.key)
   }
 
-  @applyDecorators(SetMetadata('one', 1), WithLock('both', { ttl: 1000 }) as MethodDecorator, SetMetadata('two', 2))
+  @applyDecorators(SetMetadata('one', 1), WithLock('both', { ttl: 1000 }), SetMetadata('two', 2))
   async both(_job: object, _token: string, ..._rest: unknown[]) {}
 }
 

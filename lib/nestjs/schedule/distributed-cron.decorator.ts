@@ -8,6 +8,7 @@ import { MIN_TTL_MS, validateInteger, validateObject } from '../../errors/valida
 import { validateKey } from '../../options/keys'
 import { MAX_TTL_MS, validateCallOptions } from '../../options/options'
 import type { Job } from '../declarations'
+import type { Composable } from '../decorator-types'
 import { getOwnDeclarations, injectContainer } from '../discovery'
 import { TICK_SUFFIX } from '../jobs'
 import { validateMethod } from '../locked-method'
@@ -54,6 +55,11 @@ export interface JobOptions {
   redlockName?: string | undefined
 }
 
+/** A decorator for a method that needs no arguments. */
+export interface JobDecorator extends Composable {
+  (target: object, property: string | symbol, descriptor: { value?: () => unknown }): void
+}
+
 /**
  * Like `@Cron` of `@nestjs/schedule`, but each tick runs on at most one process. The others skip it, even if they are
  * late, and all skip it while the previous run is still going on. All processes need the same schedule and time zone,
@@ -77,7 +83,7 @@ export interface JobOptions {
 export function DistributedCron(
   cronTime: Parameters<typeof schedule.Cron>[0],
   options: DistributedCronOptions,
-): (target: object, property: string | symbol, descriptor: { value?: () => unknown }) => void {
+): JobDecorator {
   validateObject(`options of ${DECORATOR}`, options, "be an object like { name: 'nightly-report' }")
 
   const { ttl, maxHold = DEFAULT_MAX_HOLD_MS, redlockName = DEFAULT_NAME, ...cronOptions } = options
@@ -89,7 +95,7 @@ export function DistributedCron(
   validateCallOptions({ maxHold }, ['maxHold'])
   validateInstanceName(redlockName, 'redlockName')
 
-  return (prototype, property, descriptor) => {
+  const decorate = (prototype: object, property: string | symbol, descriptor: PropertyDescriptor): void => {
     const where = validateMethod(DECORATOR, prototype, property, descriptor)
     const tickProperty = String(property) + TICK_SUFFIX
     if (Object.hasOwn(prototype, tickProperty)) {
@@ -121,4 +127,5 @@ export function DistributedCron(
     Cron(cronTime, cronOptions)(prototype, tickProperty, tickDescriptor)
     Object.defineProperty(prototype, tickProperty, tickDescriptor)
   }
+  return decorate as JobDecorator
 }

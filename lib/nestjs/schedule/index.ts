@@ -1,3 +1,9 @@
 // The entry point `quorlock/nestjs/schedule`: jobs of @nestjs/schedule that run on only one process.
 
-export { DistributedCron, type DistributedCronOptions, type JobOptions } from './distributed-cron.decorator'
+export type { Composable } from '../decorator-types'
+export {
+  DistributedCron,
+  type DistributedCronOptions,
+  type JobDecorator,
+  type JobOptions,
+} from './distributed-cron.decorator'
