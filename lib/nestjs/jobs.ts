@@ -16,8 +16,8 @@ const CRON_OPTIONS_METADATA = 'SCHEDULE_CRON_OPTIONS'
 
 const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
-/** For each Redlock, the ticks that have been neither started nor skipped yet. */
-const startingTicks = new WeakMap<object, Set<Promise<void>>>()
+/** For each Redlock, the ticks that have neither ended nor been skipped yet. */
+const runningTicks = new WeakMap<object, Set<Promise<void>>>()
 
 /** Throws if Nest would leave out a job. Without RedlockModule, the first tick has to check that. */
 export function validateJobs(container: ModulesContainer): void {
@@ -67,21 +67,24 @@ function findCronMethods(provider: InstanceWrapper, name: string): string[] {
 
 /** Makes the shutdown wait for a tick, until the returned function is called. */
 export function trackTick(redlock: ProvidedRedlock): () => void {
-  const ticks = startingTicks.get(unwrapProxy(redlock)) ?? new Set()
+  const ticks = runningTicks.get(unwrapProxy(redlock)) ?? new Set()
   let settle = () => {}
   const tick = new Promise<void>((resolve) => {
     settle = resolve
   })
 
-  startingTicks.set(unwrapProxy(redlock), ticks.add(tick))
+  runningTicks.set(unwrapProxy(redlock), ticks.add(tick))
   return () => {
     ticks.delete(tick)
     settle()
   }
 }
 
-/** The other processes skip a tick that this one has claimed, so it has to start before the Redlock closes. */
+/**
+ * The other processes skip a tick that this one has claimed, so it should end while it can still take further locks and
+ * use the application's connections.
+ */
 export async function waitForTicks(redlock: ProvidedRedlock, timeoutMs: number): Promise<void> {
-  const ticks = startingTicks.get(unwrapProxy(redlock))
-  if (ticks?.size) await withTimeout(timeoutMs, Promise.all(ticks), 'ticks did not start')
+  const ticks = runningTicks.get(unwrapProxy(redlock))
+  if (ticks?.size) await withTimeout(timeoutMs, Promise.all(ticks), 'ticks did not end')
 }

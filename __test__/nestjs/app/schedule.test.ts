@@ -10,10 +10,11 @@ import { Inject, type Provider } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
 import { Test } from '@nestjs/testing'
-import { type AcquireMessage, Redlock } from 'quorlock'
-import { getRedlockToken, RedlockModule, RedlockService } from 'quorlock/nestjs'
+import { type AcquireMessage, type Lock, Redlock } from 'quorlock'
+import { currentLock, getRedlockToken, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { DistributedCron, type DistributedCronOptions } from 'quorlock/nestjs/schedule'
 import {
+  createDeferred,
   failureOf,
   freePort,
   memory,
@@ -166,6 +167,69 @@ test('a tick that has begun its claim when the shutdown begins still runs', asyn
 
   await closed
   assert.equal(state.runs, 1)
+})
+
+const ORDER_IDS = [1, 2, 3]
+
+for (const fallback of [undefined, 'local'] as const) {
+  for (const closingId of ORDER_IDS) {
+    const module = fallback ? 'a module with a fallback' : 'a module'
+
+    test(`a job that is at step ${closingId} when ${module} shuts down ends, with its locks, before the application's hooks`, async (t) => {
+      const events: unknown[] = []
+      const { promise: isDue, resolve: beginShutdown } = createDeferred()
+
+      class Orders {
+        @DistributedCron(new Date(), { name: 'cancel-unpaid', disabled: true })
+        async cancelUnpaid() {
+          for (const id of ORDER_IDS) await this.cancel(id)
+        }
+
+        @WithLock((id: number) => `lock:order:${id}`)
+        async cancel(id: number) {
+          if (id === closingId) beginShutdown()
+          await sleep(20)
+          events.push(id)
+        }
+
+        onModuleDestroy() {
+          events.push('database closed')
+        }
+      }
+      const locks = RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 60_000, fallback })
+      const app = await start(t, { imports: [ScheduleModule.forRoot(), locks], providers: [Orders] })
+
+      app.get(SchedulerRegistry).getCronJob('cancel-unpaid').fireOnTick()
+      await isDue
+      await app.close()
+      assert.deepEqual(events, [...ORDER_IDS, 'database closed'])
+    })
+  }
+}
+
+test('a job that outlasts shutdownTimeout keeps its lock during the other hooks, and loses it when the module closes', async (t) => {
+  const heldDuringHook: unknown[] = []
+  class Report {
+    lock: Lock | undefined
+
+    @DistributedCron(new Date(), { name: 'report', disabled: true })
+    send() {
+      this.lock = currentLock()
+      return new Promise(() => {})
+    }
+
+    onModuleDestroy() {
+      heldDuringHook.push(this.lock?.isHeld)
+    }
+  }
+  const locks = RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 20 })
+  const app = await start(t, { imports: [ScheduleModule.forRoot(), locks], providers: [Report] })
+  const report = app.get(Report)
+
+  app.get(SchedulerRegistry).getCronJob('report').fireOnTick()
+  await waitFor(() => report.lock)
+  await app.close()
+  assert.deepEqual([heldDuringHook, report.lock?.signal.reason.reason], [[true], 'closed'])
 })
 
 test('a tick that waits for Redis logs no error at shutdown, but does if only the Redlock is closed', async (t) => {

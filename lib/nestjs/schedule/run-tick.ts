@@ -73,7 +73,6 @@ async function runOnce(redlock: ProvidedRedlock, job: Job, tick: Tick, callMetho
   let hasStarted = false
   const run = async (): Promise<unknown> => {
     hasStarted = true
-    untrack()
     return rejectLazyResult(await callMethod(), `the result of ${where}`)
   }
   const tryToRun = (ttl: number, options: WithLockOptions) =>
