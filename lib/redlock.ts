@@ -15,7 +15,8 @@ import { Emitter } from './events/emitter'
 import { nodesFromEnv } from './options/env'
 import { validateKey } from './options/keys'
 import { allowedOptions, MAX_LIMIT, parseOptions, type Settings } from './options/options'
-import { INSPECT_EVERYWHERE, PARTS, PROBE_WRITES } from './runtime/symbols'
+import type { Control, NodeControl } from './runtime/control'
+import { PARTS } from './runtime/symbols'
 import type { ConnectOptions, FoundLock, HeldLock, Inspection, RedlockOptions, Stats, WithFencing } from './types'
 
 const DEFAULT_CONNECT_TIMEOUT_MS = 10_000
@@ -38,6 +39,17 @@ export function createParts(settings: Settings, emitter: Emitter): RedlockParts 
   return { settings, emitter, redis, source: redis }
 }
 
+function createNodeControl(redis: RedisSource): NodeControl {
+  return {
+    probeWrites() {
+      if (!redis.isDraining) redis.probeWrites()
+    },
+    inspectEverywhere(key) {
+      return redis.isDraining ? Promise.reject(closedError('inspect', key)) : redis.inspectEverywhere(key)
+    },
+  }
+}
+
 /** What a {@link Redlock} and a {@link FallbackLock} have in common: all calls that lock, and the queries about nodes. */
 export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends BaseLockProvider<Fencing> {
   readonly #parts: RedlockParts
@@ -45,8 +57,8 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   readonly #redis: RedisSource
 
   /** @internal */
-  constructor(parts: RedlockParts) {
-    super(parts)
+  constructor(parts: RedlockParts, control: Partial<Control> = {}) {
+    super(parts, { nodes: createNodeControl(parts.redis), ...control })
     this.#parts = parts
     this.#settings = parts.settings
     this.#redis = parts.redis
@@ -200,16 +212,6 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   /** @internal */
   override [PARTS](): RedlockParts {
     return this.#parts
-  }
-
-  /** @internal */
-  [INSPECT_EVERYWHERE](key: string): Promise<Inspection[]> {
-    return this.#redis.isDraining ? Promise.reject(closedError('inspect', key)) : this.#redis.inspectEverywhere(key)
-  }
-
-  /** @internal */
-  [PROBE_WRITES](): void {
-    if (!this.#redis.isDraining) this.#redis.probeWrites()
   }
 }
 

@@ -12,17 +12,8 @@ import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, valida
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
-import {
-  BEGIN_SHUTDOWN,
-  CLAIM,
-  DEFAULT_TTL,
-  DRAIN,
-  LOCK_CONTEXT,
-  MANUAL_CLOCK,
-  PARTS,
-  TARGET,
-  WARN,
-} from '../runtime/symbols'
+import { CONTROL, type Control, INTERFACE_VERSION } from '../runtime/control'
+import { LOCK_CONTEXT, PARTS } from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -54,13 +45,18 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
 {
   readonly #context: CallContext
   readonly #campaigns: Campaigns
+  readonly #control: Control
   #closePromise: Promise<void> | null = null
 
-  /** @internal */
-  constructor(context: CallContext) {
+  /**
+   * @param control the members in which the `Control` of a subclass differs
+   * @internal
+   */
+  constructor(context: CallContext, control: Partial<Control> = {}) {
     super()
     this.#context = context
     this.#campaigns = new Campaigns(context)
+    this.#control = { ...this.#createControl(), ...control }
     context.emitter.attach(this)
   }
 
@@ -467,13 +463,13 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    */
   close(options?: CloseOptions): Promise<void>
   // A manual clock does not move by itself, so by default there is no point in waiting for holders.
-  close(options: CloseOptions = this[MANUAL_CLOCK] ? { timeout: 0 } : {}): Promise<void> {
+  close(options: CloseOptions = this.#control.hasManualClock ? { timeout: 0 } : {}): Promise<void> {
     try {
       validateKnownOptions('options', validateObject('options', options), ['timeout'])
       if (options.timeout !== undefined) validateInteger('timeout', options.timeout, 0, MAX_MS)
 
       const { source, emitter } = this.#context
-      this[DRAIN]()
+      this.#control.drain()
       this.#closePromise ??= source.close(options).finally(() => emitter.clear())
       return this.#closePromise
     } catch (error) {
@@ -494,11 +490,16 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     return this.close()
   }
 
-  // The members with symbol keys are for the other modules of this package. runtime/symbols.ts explains them.
+  // The members with symbol keys are for the other modules of this package. runtime/control.ts and runtime/symbols.ts
+  // explain them.
 
-  /** @internal */
-  get [TARGET](): object | undefined {
-    return #context in this ? this : undefined
+  /**
+   * A mock may inherit this getter, but has no private fields.
+   *
+   * @internal
+   */
+  get [CONTROL](): Control | undefined {
+    return #control in this ? this.#control : undefined
   }
 
   /** @internal */
@@ -507,40 +508,30 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /** @internal */
-  get [DEFAULT_TTL](): number {
-    return this.#context.settings.defaultTtl
-  }
-
-  /** @internal */
-  get [MANUAL_CLOCK](): boolean {
-    return this.#context.settings.fakeCluster !== null
-  }
-
-  /** @internal */
   [PARTS](): CallContext {
     return this.#context
   }
 
-  /** @internal */
-  [DRAIN](): void {
-    // Stopping a leader runs its listeners, whose calls must be rejected already.
-    this.#context.source.drain()
-    this.#campaigns.stopAll()
-  }
+  #createControl(): Control {
+    const { settings, source, emitter } = this.#context
 
-  /** @internal */
-  [BEGIN_SHUTDOWN](waitLimitMs: number): void {
-    this.#campaigns.stopAll()
-    this.#context.source.limitWaits(waitLimitMs)
-  }
+    return {
+      version: INTERFACE_VERSION,
+      subject: this,
+      defaultTtl: settings.defaultTtl,
+      hasManualClock: settings.fakeCluster !== null,
 
-  /** @internal */
-  [WARN](code: string, message: string): void {
-    this.#context.emitter.warn(code, message)
-  }
-
-  /** @internal */
-  [CLAIM](key: string, ttl: number, guardedTtl: number): Promise<boolean> {
-    return claim(this.#context, key, ttl, guardedTtl)
+      drain: () => {
+        // Stopping a leader runs its listeners, whose calls must be rejected already.
+        source.drain()
+        this.#campaigns.stopAll()
+      },
+      beginShutdown: (waitLimitMs) => {
+        this.#campaigns.stopAll()
+        source.limitWaits(waitLimitMs)
+      },
+      warn: (code, message) => emitter.warn(code, message),
+      claim: (key, ttl, guardedTtl) => claim(this.#context, key, ttl, guardedTtl),
+    }
   }
 }

@@ -8,7 +8,8 @@ import { Emitter } from '../events/emitter'
 import type { LockCallback } from '../lock/source'
 import { parseOptions, type Settings } from '../options/options'
 import { BaseRedlock, createParts, Redlock } from '../redlock'
-import { CLAIM, FAKE_CLUSTER, LOCK_CONTEXT, PARTS, TARGET } from '../runtime/symbols'
+import { type Control, getControl } from '../runtime/control'
+import { FAKE_CLUSTER, LOCK_CONTEXT, PARTS } from '../runtime/symbols'
 import type { LockOf, Stats } from '../types'
 import { FallbackSource } from './fallback-source'
 
@@ -56,7 +57,7 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
    * @throws {RangeError} if the fallback's `maxTtl` is shorter than that of `redlock`
    */
   constructor(redlock: Redlock<Fencing> & { hasFallback?: never }, fallback: Fallback) {
-    if (!(redlock instanceof Redlock)) throw invalidArgType('the first argument', 'be a Redlock', redlock)
+    if (!isOwnInstance(redlock, Redlock)) throw invalidPartError('the first argument', 'be a Redlock', redlock)
 
     const { settings, redis, emitter: primaryEmitter } = redlock[PARTS]()
     const provider = fallback === 'local' ? new LocalFallback(settings) : validateFallback(fallback, redlock.maxTtl)
@@ -65,7 +66,9 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
     primaryEmitter.addFollower(emitter)
     const source = new FallbackSource(redlock, provider, emitter)
 
-    super({ settings, redis, emitter, source })
+    // A claim is of no use unless all processes see it, so it never falls back.
+    const { subject, claim } = getControl(redlock) as Control
+    super({ settings, redis, emitter, source }, { subject, claim })
     this.#primary = redlock
     this.#source = source
   }
@@ -91,20 +94,6 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
   override stats(): Stats {
     return this.#source.stats()
   }
-
-  /** @internal */
-  override get [TARGET](): object | undefined {
-    return #primary in this ? this.#primary : undefined
-  }
-
-  /**
-   * A claim is of no use unless all processes see it, so it never falls back either.
-   *
-   * @internal
-   */
-  override [CLAIM](key: string, ttl: number, guardedTtl: number): Promise<boolean> {
-    return this.#primary[CLAIM](key, ttl, guardedTtl)
-  }
 }
 
 /**
@@ -129,9 +118,9 @@ class LocalFallback extends BaseRedlock {
 
 /** Also checks the fallback's `maxTtl`, so that a TTL which it would reject shows up now and not during an outage. */
 function validateFallback(fallback: unknown, primaryMaxTtl: number): BaseLockProvider {
-  // A mock that inherits from the class has no target.
-  const isInstance = fallback instanceof BaseLockProvider && fallback[TARGET] !== undefined
-  if (!isInstance || fallback instanceof FallbackLock) throw invalidFallbackError(fallback)
+  if (!isOwnInstance(fallback, BaseLockProvider) || fallback instanceof FallbackLock) {
+    throw invalidPartError('the fallback', "be 'local', another Redlock or a PostgresLockProvider", fallback)
+  }
   if (fallback.maxTtl >= primaryMaxTtl) return fallback
 
   const expected = `take every ttl up to maxTtl (${primaryMaxTtl})`
@@ -139,13 +128,16 @@ function validateFallback(fallback: unknown, primaryMaxTtl: number): BaseLockPro
   throw argError(RangeError, 'ERR_OUT_OF_RANGE', 'the fallback', expected, actual)
 }
 
-function invalidFallbackError(fallback: unknown): Error {
-  const expected = "be 'local', another Redlock or a PostgresLockProvider"
+/** Whether this copy of the package has created the value, so that it has `PARTS`. A mock may inherit from the class. */
+function isOwnInstance<T extends object>(value: unknown, type: abstract new (...args: never) => T): value is T {
+  return value instanceof type && getControl(value) !== undefined
+}
 
+function invalidPartError(name: string, expected: string, part: unknown): Error {
   // The name of its class would not tell why such an instance is refused.
-  const isFromOtherCopy = !(fallback instanceof BaseLockProvider) && TARGET in Object(fallback)
-  if (!isFromOtherCopy) return invalidArgType('the fallback', expected, fallback)
+  const isFromOtherCopy = !(part instanceof BaseLockProvider) && getControl(Object(part)) !== undefined
+  if (!isFromOtherCopy) return invalidArgType(name, expected, part)
 
-  const actual = 'an instance from another copy of quorlock. Create it with the same copy as the Redlock'
-  return argError(TypeError, 'ERR_INVALID_ARG_TYPE', 'the fallback', expected, actual)
+  const actual = 'an instance from another copy of quorlock. Create a FallbackLock and its parts with one copy'
+  return argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, actual)
 }

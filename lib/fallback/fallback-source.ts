@@ -16,7 +16,8 @@ import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
 import { type LockRequest, parseRequest, type Settings } from '../options/options'
 import { BaseRedlock, type Redlock } from '../redlock'
-import { BEGIN_SHUTDOWN, DRAIN, PARTS } from '../runtime/symbols'
+import { getControl } from '../runtime/control'
+import { PARTS } from '../runtime/symbols'
 import type { CloseOptions, Stats } from '../types'
 import { CircuitBreaker } from './circuit-breaker'
 
@@ -73,13 +74,13 @@ export class FallbackSource implements LockSource {
   // The Redlock and the fallback may have calls of their own, such as elections, so these three go through the instances.
 
   limitWaits(limitMs: number): void {
-    this.#redlock[BEGIN_SHUTDOWN](limitMs)
-    this.#fallback[BEGIN_SHUTDOWN](limitMs)
+    getControl(this.#redlock)?.beginShutdown(limitMs)
+    getControl(this.#fallback)?.beginShutdown(limitMs)
   }
 
   drain(): void {
-    this.#redlock[DRAIN]()
-    this.#fallback[DRAIN]()
+    getControl(this.#redlock)?.drain()
+    getControl(this.#fallback)?.drain()
   }
 
   async close(options: CloseOptions): Promise<void> {

@@ -11,7 +11,7 @@ import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { SUSPICIOUS_TTL_MS, validateTtl } from '../errors/validate'
 import { DEFAULT_TTL_MS } from '../options/options'
 import type { Redlock } from '../redlock'
-import { DEFAULT_TTL, TARGET, unwrapProxy } from '../runtime/symbols'
+import { getControl, unwrapProxy } from '../runtime/control'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { BaseDeclaration, Declaration } from './declarations'
 import type { WriteLog } from './logger'
@@ -24,16 +24,8 @@ import { DEFAULT_NAME, getRedlockToken } from './tokens'
  */
 export interface ProvidedRedlock
   extends Pick<Redlock, 'withLock' | 'tryWithLock'>,
-    Partial<Pick<Redlock, 'runAsLeader' | 'close' | typeof TARGET>> {
+    Partial<Pick<Redlock, 'runAsLeader' | 'close' | 'maxTtl'>> {
   readonly hasFallback?: boolean
-}
-
-/**
- * Returns undefined for a test's mock. Members that tests do not know about must be used through this, because a stub
- * of the class inherits them, but lacks the private fields that they need.
- */
-export function asRealRedlock(redlock: ProvidedRedlock): Redlock | undefined {
-  return typeof redlock[TARGET] === 'object' ? (redlock as Redlock) : undefined
 }
 
 const CONTAINER = Symbol('quorlock.container')
@@ -131,7 +123,7 @@ export function resolveRedlock(object: object | undefined, name: string, subject
 
 /** Returns the ttl of a decorator, or else the `defaultTtl` of its instance, which a test's mock may lack. */
 export function resolveTtl({ ttl }: Pick<BaseDeclaration, 'ttl'>, redlock: ProvidedRedlock): number {
-  return ttl ?? asRealRedlock(redlock)?.[DEFAULT_TTL] ?? DEFAULT_TTL_MS
+  return ttl ?? getControl(redlock)?.defaultTtl ?? DEFAULT_TTL_MS
 }
 
 function getRunningContainers(): ModulesContainer[] {
@@ -207,6 +199,8 @@ export function validateTtls(
   redlock: ProvidedRedlock,
   warn: WriteLog,
 ): void {
+  // A mock may inherit the getter, but lacks the private field that it reads.
+  const maxTtl = (getControl(redlock) && redlock.maxTtl) ?? Infinity
   const shortTtls: string[] = []
 
   for (const declaration of listDeclarations(container)) {
@@ -215,7 +209,7 @@ export function validateTtls(
     const { where } = declaration
     const ttl = resolveTtl(declaration, redlock)
     const needsWholeTtl = declaration.kind === 'method' && declaration.holdForTtl
-    validateTtl(ttl, asRealRedlock(redlock)?.maxTtl ?? Infinity, `ttl of ${where}`, needsWholeTtl)
+    validateTtl(ttl, maxTtl, `ttl of ${where}`, needsWholeTtl)
 
     if (ttl < SUSPICIOUS_TTL_MS) shortTtls.push(`${where} has ${ttl}`)
   }
@@ -265,7 +259,7 @@ function validateSingleInstance(container: ModulesContainer, name: string): void
   const identify = (provider: InstanceWrapper): object => unwrapProxy(provider.instance ?? provider)
   if (used === undefined || providers.every((provider) => identify(provider) === unwrapProxy(used))) return
 
-  const isMock = ({ metatype, instance }: InstanceWrapper) => !metatype && !(instance && asRealRedlock(instance))
+  const isMock = ({ metatype, instance }: InstanceWrapper) => !metatype && !(instance && getControl(instance))
   const realInstances = new Set(providers.filter((provider) => !isMock(provider)).map(identify))
 
   const label = name === DEFAULT_NAME ? 'RedlockService' : `the Redlock ${JSON.stringify(name)}`

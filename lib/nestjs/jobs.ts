@@ -4,7 +4,7 @@
 import { MetadataScanner, type ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { withTimeout } from '../runtime/clock'
-import { unwrapProxy } from '../runtime/symbols'
+import { unwrapProxy } from '../runtime/control'
 import type { Job } from './declarations'
 import { getDeclarations, listProviders, type ProvidedRedlock } from './discovery'
 

@@ -27,17 +27,10 @@ import {
 } from '../errors/validate'
 import { allowedOptions } from '../options/options'
 import { Redlock } from '../redlock'
-import { BEGIN_SHUTDOWN, MANUAL_CLOCK, unwrapProxy } from '../runtime/symbols'
+import { getControl, unwrapProxy } from '../runtime/control'
 import type { RedlockOptions } from '../types'
 import type { Candidate } from './candidate'
-import {
-  asRealRedlock,
-  closing,
-  type ProvidedRedlock,
-  runningApplications,
-  validateDeclarations,
-  validateTtls,
-} from './discovery'
+import { closing, type ProvidedRedlock, runningApplications, validateDeclarations, validateTtls } from './discovery'
 import { validateJobs, waitForTicks } from './jobs'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
@@ -299,14 +292,14 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
   async beforeShutdown(): Promise<void> {
     closing.add(unwrapProxy(this.#redlock))
     const termsEnded = Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
-    asRealRedlock(this.#redlock)?.[BEGIN_SHUTDOWN](this.#shutdownTimeoutMs)
+    getControl(this.#redlock)?.beginShutdown(this.#shutdownTimeoutMs)
 
     await Promise.allSettled([termsEnded, waitForTicks(this.#redlock, this.#shutdownTimeoutMs)])
   }
 
   async onApplicationShutdown(): Promise<void> {
     // On a manual clock, a timeout would never expire.
-    const hasManualClock = asRealRedlock(this.#redlock)?.[MANUAL_CLOCK]
+    const hasManualClock = getControl(this.#redlock)?.hasManualClock
 
     try {
       await this.#redlock.close?.(hasManualClock ? undefined : { timeout: this.#shutdownTimeoutMs })

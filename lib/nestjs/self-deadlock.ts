@@ -9,7 +9,7 @@ import type { LockCall } from '../calls/lock-context'
 import { isContention } from '../errors/classes'
 import { formatKeys, selfDeadlockError } from '../errors/messages'
 import { systemClock } from '../runtime/clock'
-import { unwrapProxy } from '../runtime/symbols'
+import { unwrapProxy } from '../runtime/control'
 import { warnThrough } from '../runtime/warnings'
 import { type EnclosingLock, getEnclosingLocks } from './current-lock'
 

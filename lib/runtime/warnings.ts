@@ -2,7 +2,7 @@
 // code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
 // `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
 
-import { TARGET, WARN } from './symbols'
+import { getControl } from './control'
 
 const WARNING_TYPE = 'QuorlockWarning'
 
@@ -23,9 +23,9 @@ export function warnInternal(problem: string, error: unknown): void {
 
 /** Warns through the log of an instance. A test's mock has no such log, and gets a process warning instead. */
 export function warnThrough(redlock: object, code: string, message: string): void {
-  const instance = (redlock as { [TARGET]?: { [WARN]?: unknown } })[TARGET]
+  const control = getControl(redlock)
 
-  if (typeof instance?.[WARN] === 'function') instance[WARN](code, message)
+  if (control !== undefined) control.warn(code, message)
   else warn(code, message)
 }
 

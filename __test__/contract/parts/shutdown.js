@@ -30,7 +30,7 @@ module.exports = (backend) => {
         await assert.rejects(call, { name: 'RedlockClosedError', code: 'ERR_REDLOCK_CLOSED' })
       }
     }
-    redlock[Symbol.for('quorlock.drain')]()
+    redlock[Symbol.for('quorlock.control')].drain()
     assert.ok((await waiting).error instanceof RedlockClosedError)
     await assertRejectsCalls()
     const { extended } = redlock.stats()

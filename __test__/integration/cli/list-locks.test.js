@@ -176,7 +176,7 @@ describe('listLocks()', () => {
     })
     await assert.rejects(redlock.listLocks(''), { code: 'ERR_INVALID_ARG_VALUE' })
     await assert.rejects(createRedlock(t, 'memory').listLocks(), /nodes must be Redis servers .*; got "memory"/)
-    redlock[Symbol.for('quorlock.drain')]()
+    redlock[Symbol.for('quorlock.control')].drain()
     await assert.rejects(redlock.listLocks(), { code: 'ERR_REDLOCK_CLOSED' })
   })
 })

@@ -42,12 +42,13 @@ test("two copies of the package in one thread share in-memory locks and recognis
   await Promise.all([one.close(), other.close({ timeout: 0 })])
 })
 
-test('a FallbackLock refuses a fallback from another copy of the package, and says so', async (t) => {
+test('a FallbackLock refuses a part from another copy of the package, and says so', async (t) => {
   const other = require(await install(t))
   const [redlock, fallback] = [cjs, other].map(({ Redlock }) => new Redlock({ nodes: 'memory' }))
   t.after(() => Promise.all([redlock.close(), fallback.close()]))
 
   assert.throws(() => new cjs.FallbackLock(redlock, fallback), { name: 'TypeError', message: /another copy/ })
+  assert.throws(() => new cjs.FallbackLock(fallback, 'local'), { name: 'TypeError', message: /another copy/ })
 })
 
 test('two copies of the package share in-memory locks even if /proc cannot be read', async (t) => {

@@ -164,7 +164,7 @@ test('the health indicator can check a Redlock given by name or as an object, an
   const redlock = new Redlock({ nodes: memory() })
   const ofOther = await indicator.isHealthy('other', { redlock })
   assert.equal(ofOther.other.status, 'up')
-  Reflect.get(redlock, Symbol.for('quorlock.drain')).call(redlock)
+  Reflect.get(redlock, Symbol.for('quorlock.control')).drain()
   const closing = await indicator.isHealthy('other', { redlock })
   assert.deepEqual(closing, { other: { status: 'down', message: 'ERR_REDLOCK_CLOSED' } })
   await redlock.close()

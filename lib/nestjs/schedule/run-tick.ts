@@ -9,12 +9,12 @@ import { isOutage, RedlockClosedError } from '../../errors/classes'
 import { AcquireTrace, channels } from '../../events/diagnostics'
 import { rejectLazyResult } from '../../lock/lazy-result'
 import { MAX_TTL_MS } from '../../options/options'
-import { CLAIM, unwrapProxy } from '../../runtime/symbols'
+import { getControl, unwrapProxy } from '../../runtime/control'
 import { warnThrough } from '../../runtime/warnings'
 import { TICK_INFIX } from '../../storage/key-layout'
 import type { WithLockOptions } from '../../types'
 import type { Job } from '../declarations'
-import { asRealRedlock, closing, findContainers, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
+import { closing, findContainers, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
 import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
 import { findTick, type Tick } from './find-tick'
@@ -112,8 +112,8 @@ async function runOnce(redlock: ProvidedRedlock, job: Job, tick: Tick, callMetho
  * may forget it, since the restart guard protects it only as far as the job's own lock.
  */
 async function claimTick(redlock: ProvidedRedlock, job: Job, { dueAt, nextDueAt }: Tick): Promise<Claim> {
-  const realRedlock = asRealRedlock(redlock)
-  if (realRedlock === undefined) return 'impossible'
+  const control = getControl(redlock)
+  if (control === undefined) return 'impossible'
 
   const { key } = job
   const ttl = resolveTtl(job, redlock)
@@ -121,10 +121,10 @@ async function claimTick(redlock: ProvidedRedlock, job: Job, { dueAt, nextDueAt 
 
   // A tick that ends at its claim is published under the key of the job. Any other is published when it takes its lock.
   const traced = { key, ttl, limit: 1, shared: false }
-  const trace = channels.acquire.hasSubscribers ? new AcquireTrace(unwrapProxy(redlock), traced) : null
+  const trace = channels.acquire.hasSubscribers ? new AcquireTrace(control.subject, traced) : null
 
   try {
-    const isWon = await realRedlock[CLAIM](`${key}${TICK_INFIX}${dueAt}`, claimTtl, ttl)
+    const isWon = await control.claim(`${key}${TICK_INFIX}${dueAt}`, claimTtl, ttl)
     if (isWon && Date.now() < dueAt + claimTtl - MAX_CLOCK_SKEW_MS) return 'won'
 
     trace?.skipped()

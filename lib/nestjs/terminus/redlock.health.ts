@@ -8,7 +8,7 @@ import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution
 import { HealthIndicatorService } from '@nestjs/terminus'
 import { getFault } from '../../errors/faults'
 import type { Redlock } from '../../redlock'
-import { INSPECT_EVERYWHERE, PROBE_WRITES, TARGET, unwrapProxy } from '../../runtime/symbols'
+import { getControl, unwrapProxy } from '../../runtime/control'
 import type { Inspection, NodeStats, Stats } from '../../types'
 import { closing } from '../discovery'
 import { getRedlockToken } from '../tokens'
@@ -39,13 +39,6 @@ type NodeHealth = 'up' | 'down' | 'quarantined' | 'refusing'
 /** Terminus 12 adds the method `degraded`, which the typings of version 11 lack. */
 type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
   degraded?: (details: Record<string, unknown>) => HealthIndicatorResult
-}
-
-/** The option `redlock` also accepts objects that have only the public methods. */
-type CheckedInstance = NonNullable<RedlockHealthOptions['redlock']> & {
-  readonly [TARGET]?: object | undefined
-  [PROBE_WRITES]?(): void
-  [INSPECT_EVERYWHERE]?(key: string): Promise<Inspection[]>
 }
 
 const PROBE_KEY = 'quorlock-health'
@@ -102,18 +95,19 @@ export class RedlockHealthIndicator {
   ): Promise<HealthIndicatorResult<Key>>
   async isHealthy(key = 'redlock', { name, redlock }: RedlockHealthOptions = {}): Promise<HealthIndicatorResult> {
     const indicator: IndicatorSession = this.#indicatorService.check(key)
-    const instance: CheckedInstance =
-      redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
+    const instance = redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
 
     // Running requests can still lock during a shutdown, but no new ones should be sent here.
     if (closing.has(unwrapProxy(instance))) return indicator.down({ message: 'ERR_REDLOCK_CLOSED' })
 
+    // The option `redlock` also accepts objects that have only the public methods.
+    const nodeControl = getControl(instance)?.nodes
+
     let nodes: Record<string, NodeHealth>
     try {
       // A node replies in order, so its state reflects the probe by the time that the inspection ends.
-      const real = instance[TARGET] === undefined ? undefined : instance
-      real?.[PROBE_WRITES]?.()
-      const inspections = await (real?.[INSPECT_EVERYWHERE]?.(PROBE_KEY) ?? instance.inspectLock(PROBE_KEY))
+      nodeControl?.probeWrites()
+      const inspections = await (nodeControl?.inspectEverywhere(PROBE_KEY) ?? instance.inspectLock(PROBE_KEY))
       nodes = getHealthByNode(inspections, instance.stats())
     } catch (error) {
       // This usually means that the instance is closing.
