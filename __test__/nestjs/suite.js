@@ -28,6 +28,9 @@ const types = { 10: ['commonjs'], 11: ['module'], 12: ['commonjs', 'module'] }
 /** `nest new` makes ES modules with tracing, unless it is told otherwise. */
 const isTraced = (version, type) => version === 12 && type === 'module'
 
+/** In this run, the module comes from one copy of the package, and the decorators from another. */
+const hasTwoCopies = (version, type) => version === 12 && type === 'commonjs'
+
 /** Loading Nest takes much of the time, and the tests mostly wait, so the files share a few processes. */
 const PROCESSES = 3
 
@@ -55,7 +58,8 @@ function suite(version) {
     }
 
     for (const type of types[version]) {
-      const project = `Nest ${version} with ${type === 'module' ? 'ES modules' : 'CommonJS'}`
+      const copies = hasTwoCopies(version, type) ? ' and two copies of quorlock' : ''
+      const project = `Nest ${version} with ${type === 'module' ? 'ES modules' : 'CommonJS'}${copies}`
 
       test(`the test applications compile on ${project}`, () => {
         compile(folder, type, { skipLibCheck: true })
@@ -95,6 +99,7 @@ async function runFiles(share, { folder, version, type, part }) {
 
   const args = [
     ...(isTraced(version, type) ? ['--require', path.join(__dirname, 'traced.js')] : []),
+    ...(hasTwoCopies(version, type) ? ['--require', path.join(__dirname, 'second-copy.js')] : []),
     ...['--test-reporter=tap', '--test-reporter-destination=stdout'],
     ...[`--test-reporter=${require.resolve('./results-reporter')}`, `--test-reporter-destination=${resultsFile}`],
     main,

@@ -1,17 +1,9 @@
 // Tracks the locks of the locked methods and callbacks that enclose the running code. `currentLock()` returns the
 // innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import type { LockCall } from '../calls/lock-context'
 import type { Lock, LockOf } from '../types'
-
-export interface EnclosingLock {
-  /** Undefined if a test's mock of `withLock` passes no lock to its callback. */
-  lock: Lock | undefined
-  call: Partial<LockCall>
-}
-
-const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
+import { assertNotInOtherVersion, type EnclosingLock, sharedState } from './shared-state'
 
 /**
  * Returns the innermost lock in the current async context: that of a method with `@WithLock`, `@TryWithLock` or
@@ -24,6 +16,7 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Nothing checks
  * this type argument against the instance.
  *
+ * @throws {Error} If the lock comes from a second copy of quorlock, whose release is incompatible with this one.
  * @example
  * In a method with `@WithLock`:
  * ```ts
@@ -33,7 +26,11 @@ const storage = new AsyncLocalStorage<readonly EnclosingLock[]>()
  */
 export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined
 export function currentLock(): Lock | undefined {
-  return getEnclosingLocks()[0]?.lock
+  const [innermost] = getEnclosingLocks()
+  if (innermost !== undefined) return innermost.lock
+
+  assertNotInOtherVersion(({ enclosingLocks }) => (enclosingLocks.getStore() ? 'The current lock' : undefined))
+  return undefined
 }
 
 /** Calls `fn` in an async context in which `currentLock()` returns `lock`. */
@@ -41,10 +38,10 @@ export function runInLockContext<T>(lock: Lock | undefined, fn: () => T, call: P
   // Drop the locks that have ended. Otherwise the list would grow for ever when each call starts the next one from
   // within its own context.
   const outer = getEnclosingLocks().filter((enclosing) => enclosing.lock?.isHeld)
-  return storage.run([{ lock, call }, ...outer], fn)
+  return sharedState.enclosingLocks.run([{ lock, call }, ...outer], fn)
 }
 
 /** Returns the locks that enclose the running code, innermost first. */
 export function getEnclosingLocks(): readonly EnclosingLock[] {
-  return storage.getStore() ?? []
+  return sharedState.enclosingLocks.getStore() ?? []
 }

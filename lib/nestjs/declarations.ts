@@ -2,7 +2,7 @@
 
 export type Declaration = LockedMethod | Job | Election
 
-/** What all decorators record about their use, on the prototype of the class. */
+/** What all decorators record about their use. */
 export interface BaseDeclaration {
   /** Names the decorator in messages, as in `@WithLock()`. */
   decorator: string
@@ -11,8 +11,6 @@ export interface BaseDeclaration {
   redlockName: string
   /** Undefined stands for the `defaultTtl` of the instance. */
   ttl: number | undefined
-  /** Returns the current value of `WithLock.enabled`. */
-  isEnabled(): boolean
 }
 
 /** What `@WithLock` and `@TryWithLock` record about their method. */

@@ -15,7 +15,7 @@ import { getControl, unwrapProxy } from '../runtime/control'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { BaseDeclaration, Declaration } from './declarations'
 import type { WriteLog } from './logger'
-import { RedlockService } from './redlock.service'
+import { assertNotInOtherVersion, getApplicationState, sharedState } from './shared-state'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
 
 /**
@@ -28,24 +28,13 @@ export interface ProvidedRedlock
   readonly hasFallback?: boolean
 }
 
+/** Each copy of this package has its own key, since only the decorators of that copy read the property. */
 const CONTAINER = Symbol('quorlock.container')
-const DECLARATIONS = Symbol('quorlock.declarations')
 
-/** An object of a decorated class, or its prototype. */
+/** An object of a decorated class. */
 interface Decorated {
   [CONTAINER]?: ModulesContainer
-  [DECLARATIONS]?: Declaration[]
 }
-
-/**
- * The containers of the running applications, for objects that were created by a factory or with `new` and so have none
- * injected. An application appears once for each of its Redlocks. The references are weak, because nobody closes an
- * application that failed to start.
- */
-export const runningApplications = new Set<WeakRef<ModulesContainer>>()
-
-/** The Redlocks of the applications that have begun to shut down. */
-export const closing = new WeakSet<object>()
 
 /**
  * Makes Nest inject its container into the objects of a class. The property is not enumerable, so logs and tests do not
@@ -71,44 +60,25 @@ export function injectContainer(prototype: object): void {
   Optional()(prototype, CONTAINER)
 }
 
-/** Returns the container that Nest has injected, if it was Nest that created the object. */
-export function getContainer(object: Decorated | undefined): ModulesContainer | undefined {
-  return object?.[CONTAINER]
-}
-
-/** Returns the applications to which an object may belong: the one that has created it, or else all that are running. */
-export function findContainers(object: Decorated | undefined): ModulesContainer[] {
-  const injected = getContainer(object)
-  return injected ? [injected] : getRunningContainers()
+/** Records the use of a decorator on a class. */
+export function declare(prototype: object, declaration: Declaration): void {
+  const { declarations } = sharedState
+  declarations.set(prototype, [...(declarations.get(prototype) ?? []), declaration])
 }
 
 /**
- * Returns the list of declarations of the class itself, without those that it inherits. Decorators append to this list.
- */
-export function getOwnDeclarations(prototype: Decorated): Declaration[] {
-  const existing = Object.hasOwn(prototype, DECLARATIONS) ? prototype[DECLARATIONS] : undefined
-  if (existing !== undefined) return existing
-
-  const declarations: Declaration[] = []
-  Object.defineProperty(prototype, DECLARATIONS, { value: declarations })
-  return declarations
-}
-
-/**
- * Finds the Redlock for a locked method of this object: in the application that created the object, or else in the only
- * one that is running.
+ * Finds the application for a decorated method of this object, which is the one that has created the object, or else the
+ * only one that is running. Returns its container and its Redlock.
  *
  * @param subject names the decorator and its method, with which the message of an error begins
  * @throws {Error} if there is no such Redlock
  */
-export function resolveRedlock(object: object | undefined, name: string, subject: string): ProvidedRedlock {
-  const [container, anotherContainer] = findContainers(object)
-
-  if (anotherContainer) throw new Error(`${subject}: ${AMBIGUOUS_APP_MESSAGE}`)
-  if (container === undefined) {
-    const hint = 'If a factory created this object, call the method only after the application has started'
-    throw new Error(`${subject}: ${missingInstanceMessage(name)}. ${hint}`)
-  }
+export function resolveRedlock(
+  object: Decorated | undefined,
+  name: string,
+  subject: string,
+): { container: ModulesContainer; redlock: ProvidedRedlock } {
+  const container = object?.[CONTAINER] ?? getOnlyRunningContainer(name, subject)
 
   const redlock = findRedlock(container, name)
   if (redlock === undefined) {
@@ -118,17 +88,27 @@ export function resolveRedlock(object: object | undefined, name: string, subject
 
   // An application that provides its Redlocks without RedlockModule has had no check at start-up.
   validateProviders(container)
-  return redlock
+  return { container, redlock }
+}
+
+function getOnlyRunningContainer(name: string, subject: string): ModulesContainer {
+  const containers = new Set([...sharedState.runningApplications].map((reference) => reference.deref()))
+  const [container, anotherContainer] = [...containers].filter((container) => container !== undefined)
+
+  if (anotherContainer) throw new Error(`${subject}: ${AMBIGUOUS_APP_MESSAGE}`)
+  if (container) return container
+
+  assertNotInOtherVersion(({ runningApplications }) =>
+    runningApplications.size > 0 ? `${subject}: the RedlockModule of the running application` : undefined,
+  )
+  const hint = 'If a factory created this object, call the method only after the application has started'
+  throw new Error(`${subject}: ${missingInstanceMessage(name)}. ${hint}`)
 }
 
 /** Returns the ttl of a decorator, or else the `defaultTtl` of its instance, which a test's mock may lack. */
 export function resolveTtl({ ttl }: Pick<BaseDeclaration, 'ttl'>, redlock: ProvidedRedlock): number {
-  return ttl ?? getControl(redlock)?.defaultTtl ?? DEFAULT_TTL_MS
-}
-
-function getRunningContainers(): ModulesContainer[] {
-  const containers = new Set([...runningApplications].map((reference) => reference.deref()))
-  return [...containers].filter((container) => container !== undefined)
+  const control = getControl(redlock) // throws for an incompatible instance, even if the decorator has a ttl
+  return ttl ?? control?.defaultTtl ?? DEFAULT_TTL_MS
 }
 
 /** Returns undefined if the instance has no provider, has not been created yet, or is created for each request. */
@@ -148,7 +128,7 @@ function hasProvider(container: ModulesContainer, name: string): boolean {
 
 /** A test may override the default instance by its token or by its class, and the token takes precedence. */
 function getTokens(name: string) {
-  return name === DEFAULT_NAME ? [getRedlockToken(name), RedlockService] : [getRedlockToken(name)]
+  return name === DEFAULT_NAME ? [getRedlockToken(name), ...sharedState.serviceClasses] : [getRedlockToken(name)]
 }
 
 const AMBIGUOUS_APP_MESSAGE =
@@ -178,15 +158,39 @@ export function listProviders(container: ModulesContainer): InstanceWrapper[] {
   ])
 }
 
-/** Lists the declarations of a class, including those of its base classes. */
+/** Lists the prototype of a class and those of its base classes, nearest first. */
+function listPrototypes(prototype: object | null | undefined): object[] {
+  return prototype ? [prototype, ...listPrototypes(Object.getPrototypeOf(prototype))] : []
+}
+
+/** Lists the declarations of a class, and then those of its base classes. */
 export function getDeclarations(prototype: object | null | undefined): Declaration[] {
-  if (!prototype || !(DECLARATIONS in prototype)) return []
-  return [...getOwnDeclarations(prototype as Decorated), ...getDeclarations(Object.getPrototypeOf(prototype))]
+  return listPrototypes(prototype).flatMap((each) => sharedState.declarations.get(each) ?? [])
 }
 
 /** Lists each declaration of an application once, even if several providers share it. */
 function listDeclarations(container: ModulesContainer): Declaration[] {
   return [...new Set(listProviders(container).flatMap(({ metatype }) => getDeclarations(metatype?.prototype)))]
+}
+
+/** The object of a provider may also come from a factory, or be provided as a value. */
+export function getPrototype({ instance, metatype }: InstanceWrapper): object | null | undefined {
+  return instance ? Object.getPrototypeOf(instance) : metatype?.prototype
+}
+
+/**
+ * Throws if a decorator from a copy with another version of the interface needs the Redlock of this name, or has none at
+ * all. This copy would otherwise neither check it nor start its election.
+ */
+export function validateVersions(container: ModulesContainer, name: string): void {
+  assertNotInOtherVersion(({ declarations }) => {
+    const misfit = listProviders(container)
+      .flatMap((provider) => listPrototypes(getPrototype(provider)))
+      .flatMap((prototype) => declarations.get(prototype) ?? [])
+      .find(({ redlockName }) => redlockName === name || !hasProvider(container, redlockName))
+
+    return misfit && `The decorator on ${misfit.where}`
+  })
 }
 
 /**
@@ -225,8 +229,10 @@ export function validateTtls(
  * because Nest calls no lifecycle hooks then.
  */
 export function validateDeclarations(container: ModulesContainer): void {
-  for (const { decorator, redlockName, where, isEnabled } of listDeclarations(container)) {
-    if (isEnabled() && !hasProvider(container, redlockName)) {
+  if (!sharedState.isLockingEnabled) return
+
+  for (const { decorator, redlockName, where } of listDeclarations(container)) {
+    if (!hasProvider(container, redlockName)) {
       throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(redlockName)}`)
     }
   }
@@ -234,15 +240,13 @@ export function validateDeclarations(container: ModulesContainer): void {
   validateProviders(container)
 }
 
-/** The applications that have passed `validateProviders`. */
-const validatedContainers = new WeakSet<ModulesContainer>()
-
 function validateProviders(container: ModulesContainer): void {
-  if (validatedContainers.has(container)) return
+  const application = getApplicationState(container)
+  if (application.hasValidProviders) return
 
-  const enabled = listDeclarations(container).filter(({ isEnabled }) => isEnabled())
-  for (const name of new Set(enabled.map(({ redlockName }) => redlockName))) validateSingleInstance(container, name)
-  validatedContainers.add(container)
+  const names = new Set(listDeclarations(container).map(({ redlockName }) => redlockName))
+  for (const name of names) validateSingleInstance(container, name)
+  application.hasValidProviders = true
 }
 
 /**
@@ -251,8 +255,10 @@ function validateProviders(container: ModulesContainer): void {
  * other provider is a test's mock, or the test has overridden only the token.
  */
 function validateSingleInstance(container: ModulesContainer, name: string): void {
-  const token = name === DEFAULT_NAME ? RedlockService : getRedlockToken(name)
-  const providers = [...container.values()].flatMap(({ providers }) => providers.get(token) ?? [])
+  const tokens = name === DEFAULT_NAME ? [...sharedState.serviceClasses] : [getRedlockToken(name)]
+  const providers = [...container.values()].flatMap(({ providers }) =>
+    tokens.flatMap((token) => providers.get(token) ?? []),
+  )
   const used = findRedlock(container, name)
 
   // A request-scoped provider has no instance yet.

@@ -4,9 +4,9 @@
 import { MetadataScanner, type ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { withTimeout } from '../runtime/clock'
-import { unwrapProxy } from '../runtime/control'
 import type { Job } from './declarations'
-import { getDeclarations, listProviders, type ProvidedRedlock } from './discovery'
+import { getDeclarations, getPrototype, listProviders } from './discovery'
+import { getApplicationState, sharedState } from './shared-state'
 
 /** Follows the name of a job's method in the name of the method that the scheduler calls. */
 export const TICK_SUFFIX = ' (tick)'
@@ -16,12 +16,9 @@ const CRON_OPTIONS_METADATA = 'SCHEDULE_CRON_OPTIONS'
 
 const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
-/** For each Redlock, the ticks that have neither ended nor been skipped yet. */
-const runningTicks = new WeakMap<object, Set<Promise<void>>>()
-
 /** Throws if Nest would leave out a job. Without RedlockModule, the first tick has to check that. */
 export function validateJobs(container: ModulesContainer): void {
-  if (containersWithValidJobs.has(container)) return
+  if (!sharedState.isLockingEnabled || containersWithValidJobs.has(container)) return
 
   // An alias provides the same object again.
   const providers = [...new Map(listProviders(container).map((it) => [it.instance ?? it, it])).values()]
@@ -45,13 +42,8 @@ export function validateJobs(container: ModulesContainer): void {
   containersWithValidJobs.add(container)
 }
 
-/** The scheduler also finds the jobs of objects that come from a factory, or are provided as a value. */
-function getPrototype({ instance, metatype }: InstanceWrapper): object | null | undefined {
-  return instance ? Object.getPrototypeOf(instance) : metatype?.prototype
-}
-
 function getJobs(provider: InstanceWrapper): Job[] {
-  return getDeclarations(getPrototype(provider)).filter((it): it is Job => it.kind === 'job' && it.isEnabled())
+  return getDeclarations(getPrototype(provider)).filter((declaration) => declaration.kind === 'job')
 }
 
 /** Names the methods of a provider that the scheduler registers under this name, whether with our decorator or not. */
@@ -66,17 +58,18 @@ function findCronMethods(provider: InstanceWrapper, name: string): string[] {
 }
 
 /** Makes the shutdown wait for a tick, until the returned function is called. */
-export function trackTick(redlock: ProvidedRedlock): () => void {
-  const ticks = runningTicks.get(unwrapProxy(redlock)) ?? new Set()
-  let settle = () => {}
-  const tick = new Promise<void>((resolve) => {
-    settle = resolve
+export function trackTick(container: ModulesContainer, { redlockName }: Job): () => void {
+  const { runningTicks } = getApplicationState(container)
+  let end = () => {}
+  const ended = new Promise<void>((resolve) => {
+    end = resolve
   })
 
-  runningTicks.set(unwrapProxy(redlock), ticks.add(tick))
+  const tick = { redlockName, ended }
+  runningTicks.add(tick)
   return () => {
-    ticks.delete(tick)
-    settle()
+    runningTicks.delete(tick)
+    end()
   }
 }
 
@@ -84,7 +77,7 @@ export function trackTick(redlock: ProvidedRedlock): () => void {
  * The other processes skip a tick that this one has claimed, so it should end while it can still take further locks and
  * use the application's connections.
  */
-export async function waitForTicks(redlock: ProvidedRedlock, timeoutMs: number): Promise<void> {
-  const ticks = runningTicks.get(unwrapProxy(redlock))
-  if (ticks?.size) await withTimeout(timeoutMs, Promise.all(ticks), 'ticks did not end')
+export async function waitForTicks(container: ModulesContainer, name: string, timeoutMs: number): Promise<void> {
+  const ticks = [...getApplicationState(container).runningTicks].filter(({ redlockName }) => redlockName === name)
+  if (ticks.length > 0) await withTimeout(timeoutMs, Promise.all(ticks.map(({ ended }) => ended)), 'ticks did not end')
 }

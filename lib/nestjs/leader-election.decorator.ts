@@ -10,9 +10,9 @@ import { MAX_TTL_MS } from '../options/options'
 import { Candidate, type CandidateContext } from './candidate'
 import type { Election } from './declarations'
 import type { AnyArgs, LeadershipHooks } from './decorator-types'
-import { getOwnDeclarations, listProviders, type ProvidedRedlock } from './discovery'
+import { declare, getDeclarations, listProviders, type ProvidedRedlock } from './discovery'
+import { sharedState } from './shared-state'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
-import { isLockingEnabled } from './with-lock.decorator'
 
 const DECORATOR = '@LeaderElection()'
 
@@ -32,9 +32,6 @@ export interface LeaderElectionOptions {
    */
   redlockName?: string | undefined
 }
-
-/** The election of each decorated class, by the prototype of that class. */
-const elections = new WeakMap<object, Election>()
 
 /**
  * Elects one process as the leader for a provider, from the bootstrap of the application to its shutdown. It is built
@@ -83,19 +80,7 @@ export function LeaderElection(
   return (type) => {
     if (typeof type !== 'function') throw invalidArgType(`the target of ${DECORATOR}`, 'be a class', type)
 
-    const election: Election = {
-      kind: 'election',
-      decorator: DECORATOR,
-      where: type.name,
-      key,
-      ttl,
-      redlockName,
-      isEnabled: isLockingEnabled,
-    }
-    elections.set(type.prototype, election)
-
-    // This lets the application check the instance and the ttl at start-up, as it does for locked methods.
-    getOwnDeclarations(type.prototype).push(election)
+    declare(type.prototype, { kind: 'election', decorator: DECORATOR, where: type.name, key, ttl, redlockName })
   }
 }
 
@@ -109,6 +94,8 @@ export function createCandidates(
   name: string,
   { redlock, ...context }: Omit<CandidateContext, 'redlock'> & { redlock: ProvidedRedlock },
 ): Candidate[] {
+  if (!sharedState.isLockingEnabled) return []
+
   const providers = [...findCandidates(container, name)]
   if (!canElect(redlock)) return []
 
@@ -126,7 +113,7 @@ function findCandidates(container: ModulesContainer, name: string): Map<Leadersh
 
   for (const provider of listProviders(container)) {
     const election = findElection(provider.instance)
-    if (election?.redlockName !== name || !election.isEnabled()) continue
+    if (election?.redlockName !== name) continue
 
     const { where } = election
     if (provider.isTransient || !provider.isDependencyTreeStatic()) {
@@ -149,6 +136,5 @@ function findCandidates(container: ModulesContainer, name: string): Map<Leadersh
 function findElection(instance: unknown): Election | undefined {
   if (instance === null || typeof instance !== 'object') return undefined
 
-  const prototype = Object.getPrototypeOf(instance)
-  return elections.get(prototype) ?? findElection(prototype)
+  return getDeclarations(Object.getPrototypeOf(instance)).find((declaration) => declaration.kind === 'election')
 }

@@ -6,14 +6,7 @@ import type { LockCall, LockContext } from '../calls/lock-context'
 import type { LockCallback } from '../lock/source'
 import { runInLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
-
-/**
- * Marks a callback that already has its context. A decorator provides the context itself, because its Redlock may be a
- * test's mock, and RedlockService must not watch the same call again.
- */
-const HAS_CONTEXT = Symbol('hasContext')
-
-type Callback<T> = LockCallback<T> & { [HAS_CONTEXT]?: true }
+import { sharedState } from './shared-state'
 
 export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext, run: runInLockContext }
 
@@ -24,17 +17,19 @@ export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext
  */
 export function callWithLockContext<T, Result>(
   call: LockCall,
-  callback: Callback<T>,
-  start: (callback: Callback<T>) => Promise<Result>,
+  callback: LockCallback<T>,
+  start: (callback: LockCallback<T>) => Promise<Result>,
 ): Promise<Result> {
-  if (!isValidCallback(callback) || callback[HAS_CONTEXT]) return start(callback)
+  // A decorator provides the context itself, because its Redlock may be a test's mock. RedlockService must not watch the
+  // same call again.
+  if (!isValidCallback(callback) || sharedState.contextMark in callback) return start(callback)
 
   return watchForSelfDeadlock(call, (onGranted) => {
-    const run: Callback<T> = (lock) => {
+    const run: LockCallback<T> = (lock) => {
       onGranted?.()
       return runInLockContext(lock, () => callback(lock), call)
     }
-    run[HAS_CONTEXT] = true
+    Reflect.set(run, sharedState.contextMark, true)
     return start(run)
   })
 }

@@ -12,8 +12,9 @@ import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/opti
 import type { LockKey, WithLockOptions } from '../types'
 import type { BaseDeclaration } from './declarations'
 import type { WithLockDecoratorOptions } from './decorator-types'
-import { getOwnDeclarations, injectContainer, resolveRedlock, resolveTtl } from './discovery'
+import { declare, injectContainer, resolveRedlock, resolveTtl } from './discovery'
 import { callWithLockContext } from './lock-context'
+import { sharedState } from './shared-state'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 
 /** A user's method, or a function that is called with the same `this` and arguments. */
@@ -27,9 +28,7 @@ interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'redloc
   callOptions: WithLockOptions
 }
 
-interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
-  lockMethod: 'withLock' | 'tryWithLock'
-}
+type LockMethod = 'withLock' | 'tryWithLock'
 
 /**
  * The options of `withLock` that a decorator passes on unchanged. A signal belongs to one call, so the decorator takes
@@ -80,9 +79,8 @@ export function parseDecoratorArguments(
   }
 }
 
-export function createLockDecorator(args: DecoratorArguments, behavior: DecoratorBehavior) {
+export function createLockDecorator(args: DecoratorArguments, lockMethod: LockMethod) {
   const { decorator, redlockName, ttl, callOptions } = args
-  const { isEnabled } = behavior
   const holdForTtl = callOptions.holdForTtl === true
 
   return (prototype: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
@@ -91,17 +89,9 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
     assertNoInterceptor(method, decorator, where)
 
     injectContainer(prototype as object)
-    getOwnDeclarations(prototype as object).push({
-      kind: 'method',
-      decorator,
-      where,
-      redlockName,
-      ttl,
-      holdForTtl,
-      isEnabled,
-    })
+    declare(prototype as object, { kind: 'method', decorator, where, redlockName, ttl, holdForTtl })
 
-    replaceMethod(prototype as object, property, descriptor, createWrapper(method, where, args, behavior))
+    replaceMethod(prototype as object, property, descriptor, createWrapper(method, where, args, lockMethod))
     return descriptor
   }
 }
@@ -159,14 +149,14 @@ function createWrapper(
   method: Method,
   where: string,
   decoratorArguments: DecoratorArguments,
-  { lockMethod, isEnabled }: DecoratorBehavior,
+  lockMethod: LockMethod,
 ): Method<Promise<unknown>> {
   const { decorator, redlockName, getKey, getSignal, callOptions } = decoratorArguments
 
   return async function (...args) {
-    if (!isEnabled()) return method.apply(this, args)
+    if (!sharedState.isLockingEnabled) return method.apply(this, args)
 
-    const redlock = resolveRedlock(this, redlockName, `${decorator} on ${where}`)
+    const { redlock } = resolveRedlock(this, redlockName, `${decorator} on ${where}`)
     const ttl = resolveTtl(decoratorArguments, redlock)
     const key = getKey.apply(this, args)
     const options = getSignal === undefined ? callOptions : { ...callOptions, signal: getSignal.apply(this, args) }

@@ -11,28 +11,27 @@
 
 import { Module, type OnApplicationBootstrap, type OnModuleDestroy, type Type } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
+import { type ApplicationState, getApplicationState } from './shared-state'
 
-export interface OuterHookListener {
-  afterBootstrap(): void
-  beforeShutdown(): Promise<void>
-}
+/**
+ * Calls the listeners of one application, of which each of its Redlocks has one. If several copies of this package have
+ * registered a module, each has such an object, and the first one that Nest calls acts for all.
+ */
+class OuterHooks implements OnApplicationBootstrap, OnModuleDestroy {
+  readonly #application: ApplicationState
 
-/** Calls the listeners of one application, of which each of its Redlocks has one. */
-export class OuterHooks implements OnApplicationBootstrap, OnModuleDestroy {
-  readonly #listeners: OuterHookListener[] = []
-  #shutdown: Promise<unknown> | undefined
-
-  add(listener: OuterHookListener): void {
-    this.#listeners.push(listener)
+  constructor(container: ModulesContainer) {
+    this.#application = getApplicationState(container)
   }
 
   onApplicationBootstrap(): void {
-    for (const listener of this.#listeners) listener.afterBootstrap()
+    for (const listener of this.#application.listeners) listener.afterBootstrap()
   }
 
   async onModuleDestroy(): Promise<void> {
-    this.#shutdown ??= Promise.allSettled(this.#listeners.map((listener) => listener.beforeShutdown()))
-    await this.#shutdown
+    const { listeners } = this.#application
+    this.#application.shutdown ??= Promise.allSettled(listeners.map((listener) => listener.beforeShutdown()))
+    await this.#application.shutdown
   }
 }
 
@@ -45,7 +44,7 @@ Module({
       provide: OuterHooks,
       useFactory: (container: ModulesContainer) => {
         setDistance(container, RedlockHooksModule, -Infinity)
-        return new OuterHooks()
+        return new OuterHooks(container)
       },
       inject: [ModulesContainer],
     },

@@ -27,10 +27,10 @@ import {
 } from '../errors/validate'
 import { allowedOptions } from '../options/options'
 import { Redlock } from '../redlock'
-import { getControl, unwrapProxy } from '../runtime/control'
+import { getControl } from '../runtime/control'
 import type { RedlockOptions } from '../types'
 import type { Candidate } from './candidate'
-import { closing, type ProvidedRedlock, runningApplications, validateDeclarations, validateTtls } from './discovery'
+import { type ProvidedRedlock, validateDeclarations, validateTtls, validateVersions } from './discovery'
 import { validateJobs, waitForTicks } from './jobs'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
@@ -42,9 +42,10 @@ import type {
   RedlockOptionsFactory,
   RegistrationOptions,
 } from './module-options'
-import { type OuterHookListener, OuterHooks, RedlockHooksModule, RedlockShutdownHookModule } from './outer-hooks.module'
+import { RedlockHooksModule, RedlockShutdownHookModule } from './outer-hooks.module'
 import { FallbackService, RedlockService } from './redlock.service'
 import { RedlockExceptionFilter } from './redlock-exception.filter'
+import { getApplicationState, type OuterHookListener, sharedState } from './shared-state'
 import {
   DEFAULT_NAME,
   getLifecycleToken,
@@ -181,15 +182,14 @@ function createDynamicModule(
       settings: ModuleSettings,
       container: ModulesContainer,
       config: ApplicationConfig,
-      outerHooks: OuterHooks,
     ) => {
       if (settings.exceptionFilter) addExceptionFilter(config)
 
       const listener = new Lifecycle(name, redlock, settings, container)
-      outerHooks.add(listener)
+      getApplicationState(container).listeners.push(listener)
       return listener
     },
-    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig, OuterHooks],
+    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig],
   }
 
   return {
@@ -273,13 +273,14 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
   }
 
   onModuleInit(): void {
+    validateVersions(this.#container, this.#name)
     validateDeclarations(this.#container)
     validateJobs(this.#container)
     validateTtls(this.#container, this.#name, this.#redlock, this.#log.warn)
   }
 
   onApplicationBootstrap(): void {
-    runningApplications.add(this.#containerRef)
+    sharedState.runningApplications.add(this.#containerRef)
 
     const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, warn: this.#log.warn }
     this.#candidates = createCandidates(this.#container, this.#name, context)
@@ -290,11 +291,10 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
   }
 
   async beforeShutdown(): Promise<void> {
-    closing.add(unwrapProxy(this.#redlock))
     const termsEnded = Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
     getControl(this.#redlock)?.beginShutdown(this.#shutdownTimeoutMs)
 
-    await Promise.allSettled([termsEnded, waitForTicks(this.#redlock, this.#shutdownTimeoutMs)])
+    await Promise.allSettled([termsEnded, waitForTicks(this.#container, this.#name, this.#shutdownTimeoutMs)])
   }
 
   async onApplicationShutdown(): Promise<void> {
@@ -308,7 +308,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
       this.#log.warn(`close() failed: ${(error as Partial<Error> | undefined)?.message ?? error}`)
     }
 
-    runningApplications.delete(this.#containerRef)
+    sharedState.runningApplications.delete(this.#containerRef)
   }
 }
 

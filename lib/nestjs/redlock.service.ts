@@ -7,6 +7,7 @@ import { FallbackLock } from '../fallback/fallback-lock'
 import { Redlock } from '../redlock'
 import { LOCK_CONTEXT } from '../runtime/symbols'
 import { ASYNC_LOCK_CONTEXT } from './lock-context'
+import { sharedState } from './shared-state'
 import { getRedlockToken } from './tokens'
 
 /** If a module lists the class among its own providers, Nest calls the constructor without arguments. */
@@ -42,6 +43,8 @@ export class RedlockService<out Fencing extends boolean = boolean> extends Redlo
     return ASYNC_LOCK_CONTEXT
   }
 }
+
+sharedState.serviceClasses.add(RedlockService)
 
 /**
  * What the module provides in place of a RedlockService if it has the option `fallback`.

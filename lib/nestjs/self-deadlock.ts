@@ -11,7 +11,8 @@ import { formatKeys, selfDeadlockError } from '../errors/messages'
 import { systemClock } from '../runtime/clock'
 import { unwrapProxy } from '../runtime/control'
 import { warnThrough } from '../runtime/warnings'
-import { type EnclosingLock, getEnclosingLocks } from './current-lock'
+import { getEnclosingLocks } from './current-lock'
+import type { EnclosingLock } from './shared-state'
 
 const WARN_AFTER_MS = 1000
 

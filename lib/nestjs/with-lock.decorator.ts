@@ -4,6 +4,7 @@
 import type { LockKey } from '../types'
 import type { AnyArgs, Composable, WithLockDecoratorOptions } from './decorator-types'
 import { createLockDecorator, parseDecoratorArguments } from './locked-method'
+import { sharedState } from './shared-state'
 
 /**
  * A decorator for a method that returns a promise, and whose parameters begin with `Args`, the parameters of the key
@@ -72,10 +73,7 @@ export function WithLock<Method extends AsyncMethod = UnspecifiedMethod, Args ex
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, false> {
   const args = parseDecoratorArguments('@WithLock()', key, options)
-  return createLockDecorator(args, { lockMethod: 'withLock', isEnabled: isLockingEnabled }) as WithLockDecorator<
-    Args,
-    false
-  >
+  return createLockDecorator(args, 'withLock') as WithLockDecorator<Args, false>
 }
 
 export declare namespace WithLock {
@@ -88,10 +86,14 @@ export declare namespace WithLock {
   export let enabled: boolean
 }
 
-WithLock.enabled = true
-
-/** @internal */
-export const isLockingEnabled = (): boolean => WithLock.enabled
+Object.defineProperty(WithLock, 'enabled', {
+  get: () => sharedState.isLockingEnabled,
+  set: (isEnabled: boolean) => {
+    sharedState.isLockingEnabled = isEnabled
+  },
+  enumerable: true,
+  configurable: true,
+})
 
 /**
  * Like {@link WithLock}, but while another call holds the lock, the method is skipped and resolves with `undefined`, as
@@ -112,8 +114,5 @@ export function TryWithLock<Method extends AsyncMethod = UnspecifiedMethod, Args
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, true> {
   const args = parseDecoratorArguments('@TryWithLock()', key, options)
-  return createLockDecorator(args, { lockMethod: 'tryWithLock', isEnabled: isLockingEnabled }) as WithLockDecorator<
-    Args,
-    true
-  >
+  return createLockDecorator(args, 'tryWithLock') as WithLockDecorator<Args, true>
 }

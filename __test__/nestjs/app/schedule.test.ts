@@ -140,6 +140,29 @@ test('a job runs with a mock that has only tryWithLock()', async (t) => {
   assert.deepEqual(keys, ['job:report', 'ran'])
 })
 
+test('a job runs in each of two applications that use the same mock, one after the other', async (t) => {
+  let runs = 0
+  class Report {
+    @DistributedCron(DAILY, { name: 'report', disabled: true })
+    send() {
+      runs += 1
+    }
+  }
+  const mock = { tryWithLock: (_key: string, _ttl: number, fn: () => unknown) => fn() }
+
+  for (const count of [1, 2]) {
+    const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory() })]
+    const builder = Test.createTestingModule({ imports, providers: [Report] })
+    const module = await builder.overrideProvider(RedlockService).useValue(mock).compile()
+    t.after(() => module.close())
+
+    await module.init()
+    module.get(SchedulerRegistry).getCronJob('report').fireOnTick()
+    await waitFor(() => runs === count)
+    await module.close()
+  }
+})
+
 test('a tick that fires after the shutdown has begun is left to another replica', async (t) => {
   const { state, addReplica } = createReplicas(t)
   const acquired = recordMessages(t, 'quorlock:acquire')

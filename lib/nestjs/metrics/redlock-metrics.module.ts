@@ -15,6 +15,7 @@ import type {
   WaitTracer,
 } from '../../metrics/types'
 import type { Redlock } from '../../redlock'
+import { type MetricsObserver, sharedState } from '../shared-state'
 import { DEFAULT_NAME, getRedlockToken } from '../tokens'
 
 // The types of prom-client and OpenTelemetry are structural here, since a user may have only one of them installed.
@@ -135,14 +136,10 @@ export class RedlockMetricsModule {
   }
 }
 
-/**
- * The provider that observes one instance while its application runs. The public fields are also read by other copies
- * of this package, through `runningObservers`.
- */
-class RedlockMetrics implements OnModuleInit, OnApplicationShutdown {
+/** The provider that observes one instance while its application runs. */
+class RedlockMetrics implements MetricsObserver, OnModuleInit, OnApplicationShutdown {
   readonly name: string
   readonly redlock: Redlock<boolean>
-  /** The options that determine where the metrics go. */
   readonly target: readonly (object | undefined)[]
   readonly #options: RedlockMetricsOptions
   #observation: Observation | null = null
@@ -157,10 +154,10 @@ class RedlockMetrics implements OnModuleInit, OnApplicationShutdown {
   }
 
   onModuleInit(): void {
-    for (const other of runningObservers) {
+    for (const other of sharedState.metricsObservers) {
       if (shouldReplace(this, other)) other.onApplicationShutdown()
     }
-    runningObservers.add(this)
+    sharedState.metricsObservers.add(this)
 
     const { redlock, name } = this
     const { client, register, meter, tracer, keyClass } = this.#options
@@ -169,30 +166,16 @@ class RedlockMetrics implements OnModuleInit, OnApplicationShutdown {
   }
 
   onApplicationShutdown(): void {
-    runningObservers.delete(this)
+    sharedState.metricsObservers.delete(this)
     this.#observation?.stop()
   }
-}
-
-/**
- * The observers that have been initialised and not yet shut down. An application that failed to start leaves its
- * observer here, and so does one that a hot reload has not ended yet, so the next application has to replace it.
- */
-const runningObservers = getSharedObservers()
-
-/** All copies of this package in a process share one set, because a hot reload may load the package again. */
-function getSharedObservers(): Set<RedlockMetrics> {
-  const key = Symbol.for('quorlock.nestjs.observers')
-  if (Reflect.get(globalThis, key) === undefined) Object.defineProperty(globalThis, key, { value: new Set() })
-
-  return Reflect.get(globalThis, key)
 }
 
 /**
  * Whether `previous` belongs to another application and writes the same series as `next`. Two observers of the same
  * instance never replace each other: sharing a registry or meter is then a mistake, which the observation reports.
  */
-function shouldReplace(next: RedlockMetrics, previous: RedlockMetrics): boolean {
+function shouldReplace(next: MetricsObserver, previous: MetricsObserver): boolean {
   if (previous.redlock === next.redlock || previous.name !== next.name) return false
   return previous.target.every((option, index) => option === next.target[index])
 }

@@ -9,11 +9,10 @@ import { validateKey } from '../../options/keys'
 import { MAX_TTL_MS, validateCallOptions } from '../../options/options'
 import type { Job } from '../declarations'
 import type { Composable } from '../decorator-types'
-import { getOwnDeclarations, injectContainer } from '../discovery'
+import { declare, injectContainer } from '../discovery'
 import { TICK_SUFFIX } from '../jobs'
 import { validateMethod } from '../locked-method'
 import { DEFAULT_NAME, validateInstanceName } from '../tokens'
-import { isLockingEnabled } from '../with-lock.decorator'
 import { runTick } from './run-tick'
 
 const DECORATOR = '@DistributedCron()'
@@ -102,20 +101,9 @@ export function DistributedCron(
       throw new TypeError(`${DECORATOR} on ${where}: a method can have only one schedule`)
     }
 
-    const job: Job = {
-      kind: 'job',
-      decorator: DECORATOR,
-      where,
-      property,
-      name,
-      key,
-      ttl,
-      maxHold,
-      redlockName,
-      isEnabled: isLockingEnabled,
-    }
+    const job: Job = { kind: 'job', decorator: DECORATOR, where, property, name, key, ttl, maxHold, redlockName }
     injectContainer(prototype)
-    getOwnDeclarations(prototype).push(job)
+    declare(prototype, job)
 
     const tickDescriptor = {
       value(this: object) {

@@ -9,14 +9,15 @@ import { isOutage, RedlockClosedError } from '../../errors/classes'
 import { AcquireTrace, channels } from '../../events/diagnostics'
 import { rejectLazyResult } from '../../lock/lazy-result'
 import { MAX_TTL_MS } from '../../options/options'
-import { getControl, unwrapProxy } from '../../runtime/control'
+import { getControl } from '../../runtime/control'
 import { warnThrough } from '../../runtime/warnings'
 import { TICK_INFIX } from '../../storage/key-layout'
 import type { WithLockOptions } from '../../types'
 import type { Job } from '../declarations'
-import { closing, findContainers, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
+import { type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
 import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
+import { isShuttingDown, sharedState } from '../shared-state'
 import { findTick, type Tick } from './find-tick'
 
 /** How far the clocks of the processes may be apart. */
@@ -33,19 +34,17 @@ type Claim =
 /** Calls the job's method on `object`, unless this process has to skip the tick. */
 export async function runTick(job: Job, object: object): Promise<void> {
   const callMethod = (): unknown => Reflect.get(object, job.property).call(object)
-  if (!job.isEnabled()) return void (await callMethod())
+  if (!sharedState.isLockingEnabled) return void (await callMethod())
 
   // If a tick is due while Nest sets the job up, it fires just before the job is in the registry.
   await Promise.resolve()
 
-  const redlock = resolveRedlock(object, job.redlockName, `${job.decorator} on ${job.where}`)
-  if (closing.has(unwrapProxy(redlock))) return
-
-  const [container] = findContainers(object) as [ModulesContainer]
+  const { container, redlock } = resolveRedlock(object, job.redlockName, `${job.decorator} on ${job.where}`)
+  if (isShuttingDown(container)) return
   validateJobs(container)
 
   const tick = findCurrentTick(container, job)
-  if (tick !== undefined) await runOnce(redlock, job, tick, callMethod)
+  if (tick !== undefined) await runOnce(container, redlock, job, tick, callMethod)
 }
 
 /**
@@ -64,12 +63,18 @@ function findCurrentTick(container: ModulesContainer, { decorator, where, name }
   return ticks.sort((a, b) => a.dueAt - b.dueAt).at(-1)
 }
 
-async function runOnce(redlock: ProvidedRedlock, job: Job, tick: Tick, callMethod: () => unknown): Promise<void> {
+async function runOnce(
+  container: ModulesContainer,
+  redlock: ProvidedRedlock,
+  job: Job,
+  tick: Tick,
+  callMethod: () => unknown,
+): Promise<void> {
   const { where, key, maxHold } = job
   const warnOfSkip = (reason: string) =>
     warnThrough(redlock, 'SKIPPED', `a tick of ${where} was skipped, because ${reason}`)
 
-  const untrack = trackTick(redlock)
+  const untrack = trackTick(container, job)
   let hasStarted = false
   const run = async (): Promise<unknown> => {
     hasStarted = true
@@ -99,7 +104,7 @@ async function runOnce(redlock: ProvidedRedlock, job: Job, tick: Tick, callMetho
     }
   } catch (error) {
     // The scheduler logs every rejection as an error, but a shutdown is not one.
-    const isCutOff = !hasStarted && error instanceof RedlockClosedError && closing.has(unwrapProxy(redlock))
+    const isCutOff = !hasStarted && error instanceof RedlockClosedError && isShuttingDown(container)
     if (!isCutOff) throw error
     warnOfSkip('the application is shutting down')
   } finally {

@@ -2,15 +2,15 @@
 // inspection that follows it shows which nodes reply in time.
 
 import { Inject, Injectable } from '@nestjs/common'
-import { ModuleRef } from '@nestjs/core'
+import { ModuleRef, ModulesContainer } from '@nestjs/core'
 // This import ends up in our CommonJS declarations, which need the attribute if the package is an ES module.
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
 import { HealthIndicatorService } from '@nestjs/terminus'
 import { getFault } from '../../errors/faults'
 import type { Redlock } from '../../redlock'
-import { getControl, unwrapProxy } from '../../runtime/control'
+import { getControl } from '../../runtime/control'
 import type { Inspection, NodeStats, Stats } from '../../types'
-import { closing } from '../discovery'
+import { isShuttingDown } from '../shared-state'
 import { getRedlockToken } from '../tokens'
 
 if (HealthIndicatorService === undefined) {
@@ -57,12 +57,14 @@ const PROBE_KEY = 'quorlock-health'
 export class RedlockHealthIndicator {
   readonly #indicatorService: HealthIndicatorService
   readonly #moduleRef: ModuleRef
+  readonly #container: ModulesContainer
 
   /** Nest injects the arguments. */
   constructor(...injected: unknown[])
-  constructor(indicatorService: HealthIndicatorService, moduleRef: ModuleRef) {
+  constructor(indicatorService: HealthIndicatorService, moduleRef: ModuleRef, container: ModulesContainer) {
     this.#indicatorService = indicatorService
     this.#moduleRef = moduleRef
+    this.#container = container
   }
 
   /**
@@ -98,7 +100,7 @@ export class RedlockHealthIndicator {
     const instance = redlock ?? this.#moduleRef.get<Redlock<boolean>>(getRedlockToken(name), { strict: false })
 
     // Running requests can still lock during a shutdown, but no new ones should be sent here.
-    if (closing.has(unwrapProxy(instance))) return indicator.down({ message: 'ERR_REDLOCK_CLOSED' })
+    if (isShuttingDown(this.#container)) return indicator.down({ message: 'ERR_REDLOCK_CLOSED' })
 
     // The option `redlock` also accepts objects that have only the public methods.
     const nodeControl = getControl(instance)?.nodes
@@ -130,6 +132,7 @@ export class RedlockHealthIndicator {
 Injectable()(RedlockHealthIndicator)
 Inject(HealthIndicatorService)(RedlockHealthIndicator, undefined, 0)
 Inject(ModuleRef)(RedlockHealthIndicator, undefined, 1)
+Inject(ModulesContainer)(RedlockHealthIndicator, undefined, 2)
 
 /** Quarantined nodes vote if the instance has a quorum although too few nodes are up, as during a rolling restart. */
 function countVoters(states: NodeHealth[], { nodes, quorum, hasQuorum }: Stats): number {
