@@ -101,7 +101,9 @@ function getOnlyRunningContainer(name: string, subject: string): ModulesContaine
   assertNotInOtherVersion(({ runningApplications }) =>
     runningApplications.size > 0 ? `${subject}: the RedlockModule of the running application` : undefined,
   )
-  const hint = 'If a factory created this object, call the method only after the application has started'
+  const hint =
+    'If a factory created this object, or its class uses a second copy of Nest, call the method only after the ' +
+    'application has started'
   throw new Error(`${subject}: ${missingInstanceMessage(name)}. ${hint}`)
 }
 
@@ -132,8 +134,8 @@ function getTokens(name: string) {
 }
 
 const AMBIGUOUS_APP_MESSAGE =
-  'several applications run in this process, and Nest did not create this object, so its application is unknown. ' +
-  'Let Nest create it, or inject RedlockService and call withLock()'
+  'several applications run in this process, and the one of this object is unknown, because Nest did not create it or ' +
+  'its class uses a second copy of Nest. Let Nest create it, or inject RedlockService and call withLock()'
 
 const NO_SHARED_INSTANCE_MESSAGE =
   'its Redlock does not exist yet, or each request has its own. Inject RedlockService and call withLock()'

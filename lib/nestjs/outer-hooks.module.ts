@@ -11,6 +11,7 @@
 
 import { Module, type OnApplicationBootstrap, type OnModuleDestroy, type Type } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
+import { optional, requireFromNest } from './nest-dependency'
 import { type ApplicationState, getApplicationState } from './shared-state'
 
 /**
@@ -42,11 +43,12 @@ Module({
   providers: [
     {
       provide: OuterHooks,
-      useFactory: (container: ModulesContainer) => {
+      useFactory: (injected?: ModulesContainer) => {
+        const container = requireFromNest(injected)
         setDistance(container, RedlockHooksModule, -Infinity)
         return new OuterHooks(container)
       },
-      inject: [ModulesContainer],
+      inject: [optional(ModulesContainer)],
     },
   ],
   exports: [OuterHooks],
@@ -60,11 +62,11 @@ Module({
   providers: [
     {
       provide: Symbol('quorlock.beforeShutdown'),
-      useFactory: (container: ModulesContainer, hooks: OuterHooks): OnModuleDestroy => {
-        setDistance(container, RedlockShutdownHookModule, Infinity)
+      useFactory: (hooks: OuterHooks, container?: ModulesContainer): OnModuleDestroy => {
+        setDistance(requireFromNest(container), RedlockShutdownHookModule, Infinity)
         return { onModuleDestroy: () => hooks.onModuleDestroy() }
       },
-      inject: [ModulesContainer, OuterHooks],
+      inject: [OuterHooks, optional(ModulesContainer)],
     },
   ],
 })(RedlockShutdownHookModule)

@@ -42,6 +42,7 @@ import type {
   RedlockOptionsFactory,
   RegistrationOptions,
 } from './module-options'
+import { optional, requireFromNest } from './nest-dependency'
 import { RedlockHooksModule, RedlockShutdownHookModule } from './outer-hooks.module'
 import { FallbackService, RedlockService } from './redlock.service'
 import { RedlockExceptionFilter } from './redlock-exception.filter'
@@ -180,16 +181,17 @@ function createDynamicModule(
     useFactory: (
       redlock: ProvidedRedlock,
       settings: ModuleSettings,
-      container: ModulesContainer,
-      config: ApplicationConfig,
+      injectedContainer?: ModulesContainer,
+      config?: ApplicationConfig,
     ) => {
-      if (settings.exceptionFilter) addExceptionFilter(config)
+      const container = requireFromNest(injectedContainer)
+      if (settings.exceptionFilter) addExceptionFilter(requireFromNest(config))
 
       const listener = new Lifecycle(name, redlock, settings, container)
       getApplicationState(container).listeners.push(listener)
       return listener
     },
-    inject: [instanceToken, getOptionsToken(name), ModulesContainer, ApplicationConfig],
+    inject: [instanceToken, getOptionsToken(name), optional(ModulesContainer), optional(ApplicationConfig)],
   }
 
   return {

@@ -83,8 +83,9 @@ test('@WithLock on an object created with new uses the only running application,
   const other = await start(t, { imports: [redlockModule()] })
   await assert.rejects(new Shop().fixed(), {
     message:
-      '@WithLock() on Shop.fixed: several applications run in this process, and Nest did not create this object, so its ' +
-      'application is unknown. Let Nest create it, or inject RedlockService and call withLock()',
+      '@WithLock() on Shop.fixed: several applications run in this process, and the one of this object is unknown, ' +
+      'because Nest did not create it or its class uses a second copy of Nest. Let Nest create it, or inject ' +
+      'RedlockService and call withLock()',
   })
   const created = await other.get(ModuleRef).create(Shop)
   assert.equal(await created.fixed(), 'lock:fixed')

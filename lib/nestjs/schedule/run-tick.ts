@@ -14,7 +14,7 @@ import { warnThrough } from '../../runtime/warnings'
 import { TICK_INFIX } from '../../storage/key-layout'
 import type { WithLockOptions } from '../../types'
 import type { Job } from '../declarations'
-import { type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
+import { listProviders, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
 import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
 import { isShuttingDown, sharedState } from '../shared-state'
@@ -52,15 +52,23 @@ export async function runTick(job: Job, object: object): Promise<void> {
  * for each import of `ScheduleModule.forRoot()`, and the job of any of them may have fired.
  */
 function findCurrentTick(container: ModulesContainer, { decorator, where, name }: Job): Tick | undefined {
-  const cronJobs = [...container.values()]
-    .map(({ providers }) => providers.get(SchedulerRegistry)?.instance as SchedulerRegistry | undefined)
-    .flatMap((registry) => registry?.getCronJobs().get(name) ?? [])
+  const cronJobs = listProviders(container)
+    .filter(({ token }) => isRegistryClass(token))
+    .flatMap(({ instance }) => (instance as SchedulerRegistry).getCronJobs().get(name) ?? [])
   if (cronJobs.length === 0) {
-    throw new Error(`${decorator} on ${where}: the job must stay in the SchedulerRegistry under its name, "${name}"`)
+    const hint = 'If you have not removed it, the application may use a second copy of @nestjs/schedule'
+    throw new Error(
+      `${decorator} on ${where}: the job must stay in the SchedulerRegistry under its name, "${name}". ${hint}`,
+    )
   }
 
   const ticks = cronJobs.flatMap((cronJob) => findTick(cronJob) ?? [])
   return ticks.sort((a, b) => a.dueAt - b.dueAt).at(-1)
+}
+
+/** The application may have another copy of the scheduler than quorlock has loaded, which fires our jobs all the same. */
+function isRegistryClass(token: unknown): boolean {
+  return typeof token === 'function' && token.name === SchedulerRegistry.name && 'getCronJobs' in token.prototype
 }
 
 async function runOnce(

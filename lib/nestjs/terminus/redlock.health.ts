@@ -1,7 +1,7 @@
 // The health indicator for @nestjs/terminus. A write probe brings the instance's node states up to date, and an
 // inspection that follows it shows which nodes reply in time.
 
-import { Inject, Injectable } from '@nestjs/common'
+import { Inject, Injectable, Optional } from '@nestjs/common'
 import { ModuleRef, ModulesContainer } from '@nestjs/core'
 // This import ends up in our CommonJS declarations, which need the attribute if the package is an ES module.
 import type { HealthIndicatorResult } from '@nestjs/terminus' with { 'resolution-mode': 'import' }
@@ -10,6 +10,7 @@ import { getFault } from '../../errors/faults'
 import type { Redlock } from '../../redlock'
 import { getControl } from '../../runtime/control'
 import type { Inspection, NodeStats, Stats } from '../../types'
+import { requireFromNest } from '../nest-dependency'
 import { isShuttingDown } from '../shared-state'
 import { getRedlockToken } from '../tokens'
 
@@ -43,6 +44,10 @@ type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
 
 const PROBE_KEY = 'quorlock-health'
 
+const NO_TERMINUS_MESSAGE =
+  'RedlockHealthIndicator needs TerminusModule among the imports of its module. If it is there, quorlock may have loaded ' +
+  'a second copy of @nestjs/terminus. Check with `npm ls @nestjs/terminus`'
+
 /**
  * A health indicator that counts the nodes that respond and grant locks. Add it to the `providers` of a module that
  * imports `TerminusModule`.
@@ -61,10 +66,12 @@ export class RedlockHealthIndicator {
 
   /** Nest injects the arguments. */
   constructor(...injected: unknown[])
-  constructor(indicatorService: HealthIndicatorService, moduleRef: ModuleRef, container: ModulesContainer) {
+  constructor(indicatorService?: HealthIndicatorService, moduleRef?: ModuleRef, container?: ModulesContainer) {
+    if (indicatorService === undefined) throw new Error(NO_TERMINUS_MESSAGE)
+
     this.#indicatorService = indicatorService
-    this.#moduleRef = moduleRef
-    this.#container = container
+    this.#moduleRef = requireFromNest(moduleRef)
+    this.#container = requireFromNest(container)
   }
 
   /**
@@ -130,9 +137,10 @@ export class RedlockHealthIndicator {
 
 // The package is compiled without `experimentalDecorators`, so Nest's decorators are applied as function calls.
 Injectable()(RedlockHealthIndicator)
-Inject(HealthIndicatorService)(RedlockHealthIndicator, undefined, 0)
-Inject(ModuleRef)(RedlockHealthIndicator, undefined, 1)
-Inject(ModulesContainer)(RedlockHealthIndicator, undefined, 2)
+for (const [index, service] of [HealthIndicatorService, ModuleRef, ModulesContainer].entries()) {
+  Inject(service)(RedlockHealthIndicator, undefined, index)
+  Optional()(RedlockHealthIndicator, undefined, index)
+}
 
 /** Quarantined nodes vote if the instance has a quorum although too few nodes are up, as during a rolling restart. */
 function countVoters(states: NodeHealth[], { nodes, quorum, hasQuorum }: Stats): number {
