@@ -174,14 +174,14 @@ function createWrapper(
 /**
  * Puts the wrapper wherever the method was, so that neither Nest nor a later decorator can tell the two apart.
  *
- * Some readers look only at a function's own metadata, while Nest also finds what it inherits, so the wrapper both
- * copies and inherits. And some decorators write to `prototype[property]` rather than to the descriptor, although the
- * compiler updates that property only after the last decorator.
+ * The wrapper gets a copy of the method's own metadata, and inherits whatever the method inherits, since Nest finds that
+ * too. It also replaces `prototype[property]` at once. The compiler would do so only after the last decorator, and some
+ * decorators write there rather than to the descriptor.
  */
 function replaceMethod(prototype: object, property: string | symbol, descriptor: PropertyDescriptor, wrapper: Method) {
   const method: Method = descriptor.value
   copyMetadata(method, wrapper)
-  Object.setPrototypeOf(wrapper, method)
+  Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method))
 
   descriptor.value = wrapper
   if (Object.getOwnPropertyDescriptor(prototype, property)?.value === method) {

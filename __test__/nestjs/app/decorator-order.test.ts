@@ -51,6 +51,9 @@ const others: Record<string, Other> = {
   'stores on target[key]': (metadata) => (target, property) => {
     metadata(target, property, { value: Reflect.get(target, property) })
   },
+  'deletes the role': () => (_target, _property, descriptor) => {
+    Reflect.deleteMetadata('role', descriptor.value)
+  },
   'wraps and copies own metadata': copying(Reflect.getOwnMetadataKeys),
   'wraps and copies all metadata': copying(Reflect.getMetadataKeys),
   'wraps and inherits': wrapping(Object.setPrototypeOf),
@@ -153,7 +156,7 @@ for (const { name, maxLength, locks, create } of ours) {
         assert.equal(lockedPaths.has(path), locks && expected.status !== 404, order)
       }
     }
-    assert.ok(guardedCount > stacks.length / 2, `only ${guardedCount} of ${stacks.length} stacks have a guard`)
+    assert.ok(guardedCount > stacks.length / 3, `only ${guardedCount} of ${stacks.length} stacks have a guard`)
   })
 }
 
