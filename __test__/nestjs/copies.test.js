@@ -196,6 +196,15 @@ for (const [arrangement, roles] of listRoles(incompatible)) {
   })
 }
 
+test('currentLock() does not overlook a lock of another version inside one of its own', async (t) => {
+  const startRedlock = async (load) => (await start(t, { imports: [register(load)] })).get('Redlock_default')
+  const [outer, inner] = [await startRedlock(require), await startRedlock(incompatible)]
+
+  const { currentLock } = require('quorlock/nestjs')
+  const nested = outer.withLock(uniqueKey(), 60_000, () => inner.withLock(uniqueKey(), 60_000, currentLock))
+  await assert.rejects(nested, BOTH_VERSIONS)
+})
+
 test('an instance with another version of the interface is not taken for a mock', async (t) => {
   const useValue = new (incompatible('quorlock').Redlock)({ nodes: 'memory' })
   t.after(() => useValue.close())
@@ -203,9 +212,10 @@ test('an instance with another version of the interface is not taken for a mock'
   assert.throws(() => new FallbackLock(useValue, 'local'), BOTH_VERSIONS)
 
   const { provider: Orders } = features['@WithLock'](require, { ttl: 5000 })
-  const provide = require('quorlock/nestjs').RedlockService
-  const app = await start(t, { providers: [Orders, { provide, useValue }] })
-  await assert.rejects(app.get(Orders).place(assert.fail), BOTH_VERSIONS)
+  for (const load of [require, incompatible]) {
+    const app = await start(t, { providers: [Orders, { provide: load('quorlock/nestjs').RedlockService, useValue }] })
+    await assert.rejects(app.get(Orders).place(assert.fail), BOTH_VERSIONS)
+  }
 })
 
 test('two versions of the interface do not disturb each other in two applications', async (t) => {
@@ -231,7 +241,7 @@ test('version 1 of the interface has these members, so a change to them needs a 
   const redlock = new (require('quorlock').Redlock)({ nodes: 'memory' })
   t.after(() => redlock.close())
   const control = redlock[Symbol.for('quorlock.control')]
-  const state = globalThis[Symbol.for('quorlock.nestjs')].get(control.version)
+  const state = globalThis[Symbol.for('quorlock.nestjs')].states.get(control.version)
 
   const listMembers = (object) => Object.keys(object).sort().join(' ')
   assert.deepEqual(
@@ -240,7 +250,7 @@ test('version 1 of the interface has these members, so a change to them needs a 
       1,
       'beginShutdown claim defaultTtl drain hasManualClock nodes subject version warn',
       'inspectEverywhere probeWrites',
-      'applications contextMark declarations enclosingLocks isLockingEnabled metricsObservers runningApplications serviceClasses',
+      'applications contextMark declarations isLockingEnabled metricsObservers runningApplications serviceClasses',
     ],
   )
 })

@@ -2,8 +2,9 @@
 // innermost one, and self-deadlock.ts searches all of them for a lock that a call is about to wait for.
 
 import type { LockCall } from '../calls/lock-context'
+import { INTERFACE_VERSION, incompatibleCopyError } from '../runtime/control'
 import type { Lock, LockOf } from '../types'
-import { assertNotInOtherVersion, type EnclosingLock, sharedState } from './shared-state'
+import { type EnclosingLock, enclosingLocks } from './shared-state'
 
 /**
  * Returns the innermost lock in the current async context: that of a method with `@WithLock`, `@TryWithLock` or
@@ -26,11 +27,10 @@ import { assertNotInOtherVersion, type EnclosingLock, sharedState } from './shar
  */
 export function currentLock<Fencing extends boolean = false>(): LockOf<Fencing> | undefined
 export function currentLock(): Lock | undefined {
-  const [innermost] = getEnclosingLocks()
-  if (innermost !== undefined) return innermost.lock
+  const innermost = enclosingLocks.getStore()?.[0]
+  if (innermost === undefined || innermost.version === INTERFACE_VERSION) return innermost?.lock
 
-  assertNotInOtherVersion(({ enclosingLocks }) => (enclosingLocks.getStore() ? 'The current lock' : undefined))
-  return undefined
+  throw incompatibleCopyError('The current lock', innermost.version)
 }
 
 /** Calls `fn` in an async context in which `currentLock()` returns `lock`. */
@@ -38,10 +38,10 @@ export function runInLockContext<T>(lock: Lock | undefined, fn: () => T, call: P
   // Drop the locks that have ended. Otherwise the list would grow for ever when each call starts the next one from
   // within its own context.
   const outer = getEnclosingLocks().filter((enclosing) => enclosing.lock?.isHeld)
-  return sharedState.enclosingLocks.run([{ lock, call }, ...outer], fn)
+  return enclosingLocks.run([{ version: INTERFACE_VERSION, lock, call }, ...outer], fn)
 }
 
-/** Returns the locks that enclose the running code, innermost first. */
+/** Returns the locks that enclose the running code, innermost first, without those of other versions. */
 export function getEnclosingLocks(): readonly EnclosingLock[] {
-  return sharedState.enclosingLocks.getStore() ?? []
+  return enclosingLocks.getStore()?.filter(({ version }) => version === INTERFACE_VERSION) ?? []
 }

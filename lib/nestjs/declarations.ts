@@ -11,6 +11,8 @@ export interface BaseDeclaration {
   redlockName: string
   /** Undefined stands for the `defaultTtl` of the instance. */
   ttl: number | undefined
+  /** Returns the current value of `WithLock.enabled`. */
+  isEnabled(): boolean
 }
 
 /** What `@WithLock` and `@TryWithLock` record about their method. */

@@ -5,7 +5,7 @@
 // also finds the mocks of a testing module. In the other direction, each decorator leaves a declaration on its class,
 // so that the application can find all of them at start-up and reject those that could never work.
 
-import { Inject, Optional } from '@nestjs/common'
+import { Inject, type InjectionToken, Optional } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { SUSPICIOUS_TTL_MS, validateTtl } from '../errors/validate'
@@ -82,6 +82,11 @@ export function resolveRedlock(
 
   const redlock = findRedlock(container, name)
   if (redlock === undefined) {
+    assertNotInOtherVersion(({ serviceClasses }) =>
+      name === DEFAULT_NAME && hasAnyProvider(container, [...serviceClasses])
+        ? `${subject}: RedlockService`
+        : undefined,
+    )
     const isProvided = hasProvider(container, name)
     throw new Error(`${subject}: ${isProvided ? NO_SHARED_INSTANCE_MESSAGE : missingInstanceMessage(name)}`)
   }
@@ -102,8 +107,8 @@ function getOnlyRunningContainer(name: string, subject: string): ModulesContaine
     runningApplications.size > 0 ? `${subject}: the RedlockModule of the running application` : undefined,
   )
   const hint =
-    'If a factory created this object, or its class uses a second copy of Nest, call the method only after the ' +
-    'application has started'
+    'If a factory created this object, or its class uses a second copy of Nest, the method works only in an ' +
+    'application with RedlockModule, and only after that has started'
   throw new Error(`${subject}: ${missingInstanceMessage(name)}. ${hint}`)
 }
 
@@ -125,7 +130,11 @@ function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock
 }
 
 function hasProvider(container: ModulesContainer, name: string): boolean {
-  return getTokens(name).some((token) => [...container.values()].some(({ providers }) => providers.has(token)))
+  return hasAnyProvider(container, getTokens(name))
+}
+
+function hasAnyProvider(container: ModulesContainer, tokens: InjectionToken[]): boolean {
+  return tokens.some((token) => [...container.values()].some(({ providers }) => providers.has(token)))
 }
 
 /** A test may override the default instance by its token or by its class, and the token takes precedence. */
@@ -150,6 +159,11 @@ function missingInstanceMessage(name: string): string {
     `In an application, import RedlockModule.forRoot(${options}). ` +
     `In a unit test, switch the locks off with \`WithLock.enabled = false\`, or provide a mock of ${token}`
   )
+}
+
+/** Nest's `mixin()` gives a class a random name, which users would not find in their code. */
+export function hasRandomName({ name }: { name: string }): boolean {
+  return /^[0-9a-f]{21}$/.test(name)
 }
 
 /** Lists the providers and controllers of an application. */
@@ -231,10 +245,8 @@ export function validateTtls(
  * because Nest calls no lifecycle hooks then.
  */
 export function validateDeclarations(container: ModulesContainer): void {
-  if (!sharedState.isLockingEnabled) return
-
-  for (const { decorator, redlockName, where } of listDeclarations(container)) {
-    if (!hasProvider(container, redlockName)) {
+  for (const { decorator, redlockName, where, isEnabled } of listDeclarations(container)) {
+    if (isEnabled() && !hasProvider(container, redlockName)) {
       throw new Error(`${decorator} on ${where}: ${missingInstanceMessage(redlockName)}`)
     }
   }
@@ -246,8 +258,8 @@ function validateProviders(container: ModulesContainer): void {
   const application = getApplicationState(container)
   if (application.hasValidProviders) return
 
-  const names = new Set(listDeclarations(container).map(({ redlockName }) => redlockName))
-  for (const name of names) validateSingleInstance(container, name)
+  const enabled = listDeclarations(container).filter(({ isEnabled }) => isEnabled())
+  for (const name of new Set(enabled.map(({ redlockName }) => redlockName))) validateSingleInstance(container, name)
   application.hasValidProviders = true
 }
 

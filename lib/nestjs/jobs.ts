@@ -5,8 +5,8 @@ import { MetadataScanner, type ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { withTimeout } from '../runtime/clock'
 import type { Job } from './declarations'
-import { getDeclarations, getPrototype, listProviders } from './discovery'
-import { getApplicationState, sharedState } from './shared-state'
+import { getDeclarations, getPrototype, hasRandomName, listProviders } from './discovery'
+import { getApplicationState } from './shared-state'
 
 /** Follows the name of a job's method in the name of the method that the scheduler calls. */
 export const TICK_SUFFIX = ' (tick)'
@@ -18,7 +18,7 @@ const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
 /** Throws if Nest would leave out a job. Without RedlockModule, the first tick has to check that. */
 export function validateJobs(container: ModulesContainer): void {
-  if (!sharedState.isLockingEnabled || containersWithValidJobs.has(container)) return
+  if (containersWithValidJobs.has(container)) return
 
   // An alias provides the same object again.
   const providers = [...new Map(listProviders(container).map((it) => [it.instance ?? it, it])).values()]
@@ -43,7 +43,7 @@ export function validateJobs(container: ModulesContainer): void {
 }
 
 function getJobs(provider: InstanceWrapper): Job[] {
-  return getDeclarations(getPrototype(provider)).filter((declaration) => declaration.kind === 'job')
+  return getDeclarations(getPrototype(provider)).filter((it): it is Job => it.kind === 'job' && it.isEnabled())
 }
 
 /** Names the methods of a provider that the scheduler registers under this name, whether with our decorator or not. */
@@ -51,10 +51,13 @@ function findCronMethods(provider: InstanceWrapper, name: string): string[] {
   const prototype = getPrototype(provider)
   if (!prototype) return []
 
+  const { constructor: type } = prototype
+  const describe = (method: string) => (hasRandomName(type) ? `${method} of a mixin` : `${type.name}.${method}`)
+
   return new MetadataScanner()
     .getAllMethodNames(prototype)
     .filter((method) => Reflect.getMetadata(CRON_OPTIONS_METADATA, Reflect.get(prototype, method))?.name === name)
-    .map((method) => `${prototype.constructor.name}.${method.replace(TICK_SUFFIX, '')}`)
+    .map((method) => describe(method.replace(TICK_SUFFIX, '')))
 }
 
 /** Makes the shutdown wait for a tick, until the returned function is called. */

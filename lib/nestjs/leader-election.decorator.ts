@@ -9,10 +9,10 @@ import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
 import { Candidate, type CandidateContext } from './candidate'
 import type { Election } from './declarations'
-import type { AnyArgs, LeadershipHooks } from './decorator-types'
+import type { AnyArgs, Composable, LeadershipHooks } from './decorator-types'
 import { declare, getDeclarations, listProviders, type ProvidedRedlock } from './discovery'
-import { sharedState } from './shared-state'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
+import { isLockingEnabled } from './with-lock.decorator'
 
 const DECORATOR = '@LeaderElection()'
 
@@ -66,7 +66,7 @@ export interface LeaderElectionOptions {
 export function LeaderElection(
   key: string,
   options: LeaderElectionOptions = {},
-): (type: abstract new (...args: AnyArgs) => LeadershipHooks) => void {
+): ((type: abstract new (...args: AnyArgs) => LeadershipHooks) => void) & Composable {
   validateKey(key, `key of ${DECORATOR}`)
   validateKnownOptions(`options of ${DECORATOR}`, validateObject(`options of ${DECORATOR}`, options), [
     'ttl',
@@ -77,10 +77,18 @@ export function LeaderElection(
   if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
   validateInstanceName(redlockName, 'redlockName')
 
-  return (type) => {
+  return (type: unknown) => {
     if (typeof type !== 'function') throw invalidArgType(`the target of ${DECORATOR}`, 'be a class', type)
 
-    declare(type.prototype, { kind: 'election', decorator: DECORATOR, where: type.name, key, ttl, redlockName })
+    declare(type.prototype, {
+      kind: 'election',
+      decorator: DECORATOR,
+      where: type.name,
+      key,
+      ttl,
+      redlockName,
+      isEnabled: isLockingEnabled,
+    })
   }
 }
 
@@ -94,8 +102,6 @@ export function createCandidates(
   name: string,
   { redlock, ...context }: Omit<CandidateContext, 'redlock'> & { redlock: ProvidedRedlock },
 ): Candidate[] {
-  if (!sharedState.isLockingEnabled) return []
-
   const providers = [...findCandidates(container, name)]
   if (!canElect(redlock)) return []
 
@@ -113,7 +119,7 @@ function findCandidates(container: ModulesContainer, name: string): Map<Leadersh
 
   for (const provider of listProviders(container)) {
     const election = findElection(provider.instance)
-    if (election?.redlockName !== name) continue
+    if (election?.redlockName !== name || !election.isEnabled()) continue
 
     const { where } = election
     if (provider.isTransient || !provider.isDependencyTreeStatic()) {

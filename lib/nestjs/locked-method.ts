@@ -12,9 +12,8 @@ import { allowedOptions, MAX_TTL_MS, validateCallOptions } from '../options/opti
 import type { LockKey, WithLockOptions } from '../types'
 import type { BaseDeclaration } from './declarations'
 import type { WithLockDecoratorOptions } from './decorator-types'
-import { declare, injectContainer, resolveRedlock, resolveTtl } from './discovery'
+import { declare, hasRandomName, injectContainer, resolveRedlock, resolveTtl } from './discovery'
 import { callWithLockContext } from './lock-context'
-import { sharedState } from './shared-state'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 
 /** A user's method, or a function that is called with the same `this` and arguments. */
@@ -28,7 +27,9 @@ interface DecoratorArguments extends Pick<BaseDeclaration, 'decorator' | 'redloc
   callOptions: WithLockOptions
 }
 
-type LockMethod = 'withLock' | 'tryWithLock'
+interface DecoratorBehavior extends Pick<BaseDeclaration, 'isEnabled'> {
+  lockMethod: 'withLock' | 'tryWithLock'
+}
 
 /**
  * The options of `withLock` that a decorator passes on unchanged. A signal belongs to one call, so the decorator takes
@@ -40,9 +41,6 @@ const DECORATOR_OPTIONS = ['ttl', 'redlockName', 'signal', ...CALL_OPTIONS]
 
 /** Where `@UseInterceptors` lists the interceptors of a method, in Nest 10, 11 and 12. */
 const INTERCEPTORS_METADATA = '__interceptors__'
-
-/** Nest's `mixin()` gives a class a random name, which users would not find in their code. */
-const MIXIN_NAME = /^[0-9a-f]{21}$/
 
 export function parseDecoratorArguments(
   decorator: string,
@@ -79,8 +77,9 @@ export function parseDecoratorArguments(
   }
 }
 
-export function createLockDecorator(args: DecoratorArguments, lockMethod: LockMethod) {
+export function createLockDecorator(args: DecoratorArguments, behavior: DecoratorBehavior) {
   const { decorator, redlockName, ttl, callOptions } = args
+  const { isEnabled } = behavior
   const holdForTtl = callOptions.holdForTtl === true
 
   return (prototype: unknown, property: string | symbol, descriptor: PropertyDescriptor): PropertyDescriptor => {
@@ -89,9 +88,9 @@ export function createLockDecorator(args: DecoratorArguments, lockMethod: LockMe
     assertNoInterceptor(method, decorator, where)
 
     injectContainer(prototype as object)
-    declare(prototype as object, { kind: 'method', decorator, where, redlockName, ttl, holdForTtl })
+    declare(prototype as object, { kind: 'method', decorator, where, redlockName, ttl, holdForTtl, isEnabled })
 
-    replaceMethod(prototype as object, property, descriptor, createWrapper(method, where, args, lockMethod))
+    replaceMethod(prototype as object, property, descriptor, createWrapper(method, where, args, behavior))
     return descriptor
   }
 }
@@ -140,8 +139,8 @@ function assertNoInterceptor(method: Method, decorator: string, where: string): 
 }
 
 function describeInterceptor(interceptor: object): string {
-  const name = (typeof interceptor === 'function' ? interceptor : interceptor.constructor)?.name
-  return MIXIN_NAME.test(name) ? 'a mixin, such as FileInterceptor() returns' : name
+  const type = typeof interceptor === 'function' ? interceptor : (interceptor.constructor ?? Object)
+  return hasRandomName(type) ? 'a mixin, such as FileInterceptor() returns' : type.name
 }
 
 /** Creates the function that replaces the method. */
@@ -149,12 +148,12 @@ function createWrapper(
   method: Method,
   where: string,
   decoratorArguments: DecoratorArguments,
-  lockMethod: LockMethod,
+  { lockMethod, isEnabled }: DecoratorBehavior,
 ): Method<Promise<unknown>> {
   const { decorator, redlockName, getKey, getSignal, callOptions } = decoratorArguments
 
   return async function (...args) {
-    if (!sharedState.isLockingEnabled) return method.apply(this, args)
+    if (!isEnabled()) return method.apply(this, args)
 
     const { redlock } = resolveRedlock(this, redlockName, `${decorator} on ${where}`)
     const ttl = resolveTtl(decoratorArguments, redlock)

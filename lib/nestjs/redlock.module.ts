@@ -294,9 +294,12 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
 
   async beforeShutdown(): Promise<void> {
     const termsEnded = Promise.allSettled(this.#candidates.map((candidate) => candidate.stop()))
-    getControl(this.#redlock)?.beginShutdown(this.#shutdownTimeoutMs)
+    const control = getControl(this.#redlock)
+    control?.beginShutdown(this.#shutdownTimeoutMs)
 
-    await Promise.allSettled([termsEnded, waitForTicks(this.#container, this.#name, this.#shutdownTimeoutMs)])
+    // A job may be waiting for a manual clock, which nobody advances any more.
+    const jobTimeoutMs = control?.hasManualClock ? 0 : this.#shutdownTimeoutMs
+    await Promise.allSettled([termsEnded, waitForTicks(this.#container, this.#name, jobTimeoutMs)])
   }
 
   async onApplicationShutdown(): Promise<void> {

@@ -15,17 +15,14 @@ import type { Declaration } from './declarations'
 
 /** The part of the state that must stay the same in all versions. */
 interface StateOfAnyVersion {
-  readonly enclosingLocks: { getStore(): unknown }
   readonly declarations: Pick<WeakMap<object, readonly Pick<Declaration, 'where' | 'redlockName'>[]>, 'get'>
+  readonly serviceClasses: Iterable<Type>
   readonly runningApplications: { readonly size: number }
 }
 
 interface SharedState extends StateOfAnyVersion {
   /** The value of `WithLock.enabled`. */
   isLockingEnabled: boolean
-
-  /** The locks that enclose the running code, innermost first. */
-  readonly enclosingLocks: AsyncLocalStorage<readonly EnclosingLock[]>
 
   /** The key that marks a callback which already runs in the context of its lock. */
   readonly contextMark: symbol
@@ -54,6 +51,8 @@ interface SharedState extends StateOfAnyVersion {
 }
 
 export interface EnclosingLock {
+  /** The only member that all versions have. */
+  version: number
   /** Undefined if a test's mock of `withLock` passes no lock to its callback. */
   lock: Lock | undefined
   call: Partial<LockCall>
@@ -88,14 +87,24 @@ export interface MetricsObserver {
   onApplicationShutdown(): void
 }
 
-/**
- * The global that maps each version of the interface to its state. Test runners give each file its own globals, but may
- * let all files share one `process`.
- */
-const STATES = Symbol.for('quorlock.nestjs')
+/** The same in all versions. */
+interface Registry {
+  readonly states: Map<number, StateOfAnyVersion>
 
-if (!(STATES in globalThis)) Object.defineProperty(globalThis, STATES, { value: new Map() })
-const states: Map<number, StateOfAnyVersion> = Reflect.get(globalThis, STATES)
+  /** The locks that enclose the running code, innermost first. Locks of different versions may be nested. */
+  readonly enclosingLocks: AsyncLocalStorage<readonly EnclosingLock[]>
+}
+
+/** The key of the registry among the globals. Test runners give each file its own, but may let all share one `process`. */
+const REGISTRY = Symbol.for('quorlock.nestjs')
+
+if (!(REGISTRY in globalThis)) {
+  const value: Registry = { states: new Map(), enclosingLocks: new AsyncLocalStorage() }
+  Object.defineProperty(globalThis, REGISTRY, { value })
+}
+const registry: Registry = Reflect.get(globalThis, REGISTRY)
+const { states } = registry
+export const { enclosingLocks } = registry
 
 if (!states.has(INTERFACE_VERSION)) states.set(INTERFACE_VERSION, createState())
 export const sharedState = states.get(INTERFACE_VERSION) as SharedState
@@ -103,7 +112,6 @@ export const sharedState = states.get(INTERFACE_VERSION) as SharedState
 function createState(): SharedState {
   return {
     isLockingEnabled: true,
-    enclosingLocks: new AsyncLocalStorage(),
     contextMark: Symbol('hasContext'),
     declarations: new WeakMap(),
     serviceClasses: new Set(),

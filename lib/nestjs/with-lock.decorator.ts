@@ -73,7 +73,10 @@ export function WithLock<Method extends AsyncMethod = UnspecifiedMethod, Args ex
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, false> {
   const args = parseDecoratorArguments('@WithLock()', key, options)
-  return createLockDecorator(args, 'withLock') as WithLockDecorator<Args, false>
+  return createLockDecorator(args, { lockMethod: 'withLock', isEnabled: isLockingEnabled }) as WithLockDecorator<
+    Args,
+    false
+  >
 }
 
 export declare namespace WithLock {
@@ -96,6 +99,13 @@ Object.defineProperty(WithLock, 'enabled', {
 })
 
 /**
+ * Reads the public property rather than the shared state, because a test may have stubbed it.
+ *
+ * @internal
+ */
+export const isLockingEnabled = (): boolean => WithLock.enabled
+
+/**
  * Like {@link WithLock}, but while another call holds the lock, the method is skipped and resolves with `undefined`, as
  * with {@link Redlock.tryWithLock}. The compiler checks that the method's return type allows that.
  *
@@ -114,5 +124,8 @@ export function TryWithLock<Method extends AsyncMethod = UnspecifiedMethod, Args
   options: WithLockDecoratorOptions = {},
 ): WithLockDecorator<Args, true> {
   const args = parseDecoratorArguments('@TryWithLock()', key, options)
-  return createLockDecorator(args, 'tryWithLock') as WithLockDecorator<Args, true>
+  return createLockDecorator(args, { lockMethod: 'tryWithLock', isEnabled: isLockingEnabled }) as WithLockDecorator<
+    Args,
+    true
+  >
 }

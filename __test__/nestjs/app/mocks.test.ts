@@ -134,6 +134,11 @@ test('a @WithLock method of a class built by the Suites testing library runs whe
   assert.equal(await unit.place(1), 'placed 1')
 })
 
+test('a test can also switch the locks off with a stub of WithLock.enabled', async (t) => {
+  t.mock.getter(WithLock, 'enabled', () => false)
+  assert.equal(await new Orders().place(1), 'placed 1')
+})
+
 test("an application starts, runs a locked method and closes with a stub that inherits from RedlockService, as Sinon's does", async () => {
   class Desk {
     @WithLock('lock:desk')

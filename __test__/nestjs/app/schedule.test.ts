@@ -6,13 +6,14 @@ import { strict as assert } from 'node:assert'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Inject, type Provider } from '@nestjs/common'
+import { Inject, mixin, type Provider } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
 import { Test } from '@nestjs/testing'
 import { type AcquireMessage, type Lock, Redlock } from 'quorlock'
 import { currentLock, getRedlockToken, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { DistributedCron, type DistributedCronOptions } from 'quorlock/nestjs/schedule'
+import { TestRedlock } from 'quorlock/testing'
 import {
   createDeferred,
   failureOf,
@@ -25,6 +26,7 @@ import {
   start,
   startScript,
   waitFor,
+  withTimeout,
 } from './support.js'
 
 const DAILY = '0 0 3 * * *'
@@ -161,6 +163,23 @@ test('a job runs in each of two applications that use the same mock, one after t
     await waitFor(() => runs === count)
     await module.close()
   }
+})
+
+test('a testing module with a TestRedlock closes while a job waits for a lock', async () => {
+  class Report {
+    @DistributedCron(new Date(), { name: 'report', disabled: true })
+    @WithLock('lock:report')
+    async send() {}
+  }
+  const redlock = new TestRedlock()
+  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 600_000 })]
+  const builder = Test.createTestingModule({ imports, providers: [Report] }).setLogger(new Recorder())
+  const module = await (await builder.overrideProvider(RedlockService).useValue(redlock).compile()).init()
+
+  await redlock.acquire('lock:report', 60_000)
+  module.get(SchedulerRegistry).getCronJob('report').fireOnTick()
+  await waitFor(() => redlock.stats().held === 2 && redlock.stats().waiting === 1)
+  await withTimeout(60_000, module.close())
 })
 
 test('a tick that fires after the shutdown has begun is left to another replica', async (t) => {
@@ -347,6 +366,9 @@ test('an application refuses to start if two jobs have one name, even by inherit
   for (const providers of [heirs, factories]) {
     await assert.rejects(initWith(t, ...providers), /is used by Sales\.run and Stock\.run/)
   }
+
+  const mixins = [mixin(class extends Base {}), mixin(class extends Base {})]
+  await assert.rejects(initWith(t, ...mixins), /is used by run of a mixin and run of a mixin/)
 
   class Plain {
     @Cron(DAILY, { name: 'report' })

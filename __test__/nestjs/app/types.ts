@@ -5,6 +5,7 @@ import { applyDecorators, type DynamicModule, SetMetadata } from '@nestjs/common
 import * as prom from 'prom-client'
 import { type Lock, Redlock } from 'quorlock'
 import {
+  LeaderElection,
   RedlockModule,
   type RedlockModuleAsyncOptions,
   type RedlockModuleOptions,
@@ -119,6 +120,7 @@ export const Bundled = () =>
     DistributedCron('0 0 3 * * *', { name: 'report' }),
     WithLock((order: Order) => `lock:${order.id}`),
     TryWithLock('lock:skip'),
+    LeaderElection('lock:leader'),
     SetMetadata('team', 'billing'),
   )
 
@@ -130,6 +132,8 @@ export const Locked = WithLock('lock')
 @Locked
 // @ts-expect-error only a method can be a job
 @Nightly
+// @ts-expect-error a leader needs its hook
+@LeaderElection('lock:leader')
 export class NoMethod {
   // @ts-expect-error a property is not a method
   @Locked

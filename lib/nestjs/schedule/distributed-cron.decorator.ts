@@ -13,6 +13,7 @@ import { declare, injectContainer } from '../discovery'
 import { TICK_SUFFIX } from '../jobs'
 import { validateMethod } from '../locked-method'
 import { DEFAULT_NAME, validateInstanceName } from '../tokens'
+import { isLockingEnabled } from '../with-lock.decorator'
 import { runTick } from './run-tick'
 
 const DECORATOR = '@DistributedCron()'
@@ -101,7 +102,18 @@ export function DistributedCron(
       throw new TypeError(`${DECORATOR} on ${where}: a method can have only one schedule`)
     }
 
-    const job: Job = { kind: 'job', decorator: DECORATOR, where, property, name, key, ttl, maxHold, redlockName }
+    const job: Job = {
+      kind: 'job',
+      decorator: DECORATOR,
+      where,
+      property,
+      name,
+      key,
+      ttl,
+      maxHold,
+      redlockName,
+      isEnabled: isLockingEnabled,
+    }
     injectContainer(prototype)
     declare(prototype, job)
 

@@ -17,7 +17,7 @@ import type { Job } from '../declarations'
 import { listProviders, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
 import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
-import { isShuttingDown, sharedState } from '../shared-state'
+import { isShuttingDown } from '../shared-state'
 import { findTick, type Tick } from './find-tick'
 
 /** How far the clocks of the processes may be apart. */
@@ -34,7 +34,7 @@ type Claim =
 /** Calls the job's method on `object`, unless this process has to skip the tick. */
 export async function runTick(job: Job, object: object): Promise<void> {
   const callMethod = (): unknown => Reflect.get(object, job.property).call(object)
-  if (!sharedState.isLockingEnabled) return void (await callMethod())
+  if (!job.isEnabled()) return void (await callMethod())
 
   // If a tick is due while Nest sets the job up, it fires just before the job is in the registry.
   await Promise.resolve()
