@@ -9,7 +9,7 @@ import {
   closedError,
   connectTimeoutError,
   contendedError,
-  noReplyError,
+  noQuorumVotedError,
   notInTimeError,
   ticketLostError,
   unavailableError,
@@ -109,19 +109,18 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
     return detail.connecting || isClusterDown ? markUnprovenOutage(error) : error
   }
 
-  if (kind === RecordKind.TimedOut) return notInTimeError(key, failure)
+  const behind = detail.blocker
+  const waited = client.settings.clock.now() - call.startedAt
+  if (kind === RecordKind.TimedOut) {
+    return behind === 'failing waiter' ? noQuorumVotedError(key, failure, waited) : notInTimeError(key, failure)
+  }
 
   const hasTicket = call.request?.holdOptions.ticket !== undefined
   if (kind === RecordKind.Undecided && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
   if (hasTicket) return ticketLostError(key, failure)
 
-  const behind = detail.blocker
   const holder = decodeHolder(detail.holder)
   const isOwn = client.findSlot(key, holder?.shared ? undefined : holder?.holder, holder?.shared) !== undefined
-  const waited = client.settings.clock.now() - call.startedAt
-
-  // Blame the silent nodes only if none has refused. A holder that they named earlier is still the best explanation.
-  if (behind === 'silent round' && countVotes(votes, 'refused') === 0) return noReplyError(key, failure, waited)
 
   const contention = { ...failure, behind, holder, isOwn, idTime, waited }
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.holdOptions)

@@ -215,13 +215,16 @@ function formatOutage(details: FailureDetails, nodeCount: number, quorum: number
   return `too few nodes are available${afterAttempts}: ${tally}${hint}${formatVoteList(votes)}`
 }
 
-/** The nodes may just be slower than this call's `wait`, so the error proves no outage and triggers no fallback. */
-export function noReplyError(
+/**
+ * The call has only waited behind another one, for which too few nodes have voted. They may just be slower than this
+ * call's `wait`, so the error proves no outage and triggers no fallback.
+ */
+export function noQuorumVotedError(
   key: LockKey,
   { attempts, votes }: FailureDetails,
   waitedMs: number,
 ): QuorumUnavailableError {
-  const message = couldNotLock(key, `no node replied within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
+  const message = couldNotLock(key, `no quorum voted within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
   return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
 }
 

@@ -194,8 +194,9 @@ pub enum AcquireFailure {
     Contended,
     /// Too few nodes could vote.
     Unavailable,
-    /// Nobody was in the way and a quorum could vote, but the call ran out of time. For example, the process was paused
-    /// while the votes arrived, or the call spent its whole wait behind the rounds of other keys.
+    /// Neither a rival nor an outage is known, but the call ran out of time. For example, the process was paused
+    /// while the votes arrived, or the call spent its whole wait behind the rounds of other keys, or behind a
+    /// [failing waiter](LocalBlocker::FailingWaiter).
     TimedOut,
     /// Some nodes have refused a call with [`Overtime`], but too few to show that the key is held or the ticket is gone.
     Undecided,
@@ -298,10 +299,10 @@ pub enum LocalBlocker {
     Holder(Holder),
     /// That call waits for the shared holders of this process to finish, so no new reader may join them.
     Writer,
-    /// That call is ahead in the local queue.
+    /// That call is ahead in the local queue, or has reserved a permit for its round.
     Waiter,
-    /// That call is ahead in the local queue, and no node has replied to its round during the failed call's wait.
-    SilentRound,
+    /// Like [`Self::Waiter`], but too few nodes vote for that call. So it is no rival, but the victim of a fault.
+    FailingWaiter,
 }
 
 impl LocalBlocker {

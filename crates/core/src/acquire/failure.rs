@@ -14,7 +14,7 @@ use crate::nodes::round_rule::RoundRule;
 use crate::prelude::*;
 use crate::protocol::{KeyState, NotALockReason};
 use crate::redlock::tally::{FailedRound, Tally, TallyEntry};
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 
 impl Acquisition {
     /// Fails the call after [`NextAction::GiveUp`], with the call that was in its way and the `earlier_round` of
@@ -29,6 +29,34 @@ impl Acquisition {
         self.local_blocker = blocker;
         self.last_failed_round = earlier_round;
         self.fail(context)
+    }
+
+    /// Whether the call `ahead` of this one is held up by a fault, and not by a rival.
+    pub(crate) fn is_behind_failing_call(&self, ahead: &Acquisition, context: &EngineContext) -> bool {
+        let has_found_outage = ahead.failed_round().is_some_and(|round| round.outage.is_some());
+        has_found_outage || (!ahead.sleeps_behind_holder() && self.has_waited_in_silence(Some(ahead), context))
+    }
+
+    /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least 90 %
+    /// of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder until then.
+    fn has_waited_in_silence(&self, ahead: Option<&Acquisition>, context: &EngineContext) -> bool {
+        let age = |since| context.now().saturating_duration_since(since);
+        let is_silent = |node: usize| {
+            let round_began = ahead.and_then(|ahead| ahead.awaits_vote_since(node));
+            let since = earliest([round_began, context.redlock.unanswered_since[node]]);
+            since.is_some_and(|since| age(since) > age(self.deadlines.began()) * 9 / 10)
+        };
+        let nodes = context.nodes();
+        let is_ready = |node| nodes.grant_error(node, context.now()).is_none() && !nodes.is_connecting(node);
+        let may_vote = |node: &usize| is_ready(*node) && !is_silent(*node);
+
+        self.is_blocking() && (0..nodes.len()).filter(may_vote).count() < context.quorum()
+    }
+
+    /// When the round in flight began, unless this node has voted in it.
+    fn awaits_vote_since(&self, node: usize) -> Option<Instant> {
+        let is_awaited = matches!(self.phase, Phase::Voting) && !self.round.tally().votes()[node].replied;
+        is_awaited.then(|| self.round.sent_at())
     }
 
     /// Fails the call, but first waits for outstanding replies about the holders, so that the error can name them.
@@ -62,7 +90,12 @@ impl Acquisition {
         let tally = self.tally_to_report(context);
         // A call with a ticket can fail without a refusal or a delay, if too many of its votes are for a free key.
         let is_ticket_in_doubt = self.has_ticket() && self.needs_all_nodes;
-        let has_met_rival = self.contended || self.local_blocker.is_some() || tally.has_refusal() || is_ticket_in_doubt;
+        let was_behind_rival = match self.local_blocker {
+            Some(LocalBlocker::FailingWaiter) => false,
+            Some(_) => true,
+            None => self.contended && !self.has_waited_in_silence(None, context),
+        };
+        let has_met_rival = was_behind_rival || tally.has_refusal() || is_ticket_in_doubt;
         match tally.failure_kind_by(self.failed_rule(), context.config()) {
             AcquireFailure::Contended if !has_met_rival => AcquireFailure::TimedOut,
             AcquireFailure::Contended if !self.has_verdict(context, &tally) => AcquireFailure::Undecided,

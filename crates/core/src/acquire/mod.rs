@@ -262,17 +262,6 @@ impl Acquisition {
         self.rounds == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
     }
 
-    /// Whether this call has spent at least 90 % of its wait behind a round of `head` to which no node has replied. A
-    /// more recent round proves nothing, because the call may have been waiting for a holder until then.
-    pub(crate) fn is_behind_silent_round(&self, head: &Acquisition, now: Instant) -> bool {
-        let has_reply = head.round.tally().votes().iter().any(|vote| vote.replied);
-        let is_silent = matches!(head.phase, Phase::Voting) && !has_reply;
-        let round_age = now.saturating_duration_since(head.round.sent_at());
-        let waited = now.saturating_duration_since(self.deadlines.began());
-
-        self.is_queued_locally() && self.is_blocking() && is_silent && round_age > waited * 9 / 10
-    }
-
     /// The deadline by which the call is ordered while it waits for admission. For a non-blocking call this is `now`,
     /// so it goes first.
     pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
@@ -305,7 +294,7 @@ impl Acquisition {
 
         self.on_head_of_local_queue(context.common);
         if is_due(self.effective_deadline(), context.now()) {
-            return self.fail(context.common);
+            return if self.last_failed_round.is_some() { self.fail(context.common) } else { NextAction::GiveUp };
         }
 
         self.start_shared(context)

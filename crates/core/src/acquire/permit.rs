@@ -18,7 +18,7 @@
 //!
 //! What steps 2 and 3 find is only a *hint*, because another process may take the permit first. The round decides.
 
-use super::{Acquisition, NextAction};
+use super::{Acquisition, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 use crate::keys::Keys;
@@ -180,7 +180,13 @@ impl Acquisition {
 
         let Some(key) = self.variations.permits.reserve(context, &mut self.queues) else {
             log_call!(context.call, &self.params.keys, HasNoFreePermit);
-            return Some(if self.may_retry(context.common) { self.sleep(context) } else { NextAction::GiveUp });
+            self.contended = true;
+            if self.may_retry(context.common) {
+                return Some(self.sleep(context));
+            }
+
+            self.phase = Phase::QueuedLocally;
+            return Some(NextAction::GiveUp);
         };
         self.keys = key;
         None

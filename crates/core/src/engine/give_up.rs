@@ -54,10 +54,12 @@ impl Engine {
         }
 
         let Some(SlotState::Acquiring(ahead)) = self.slots.get(blocker) else { return None };
-        if acquisition.is_behind_silent_round(ahead, self.context.now()) {
-            Some(LocalBlocker::SilentRound)
+        if !acquisition.is_queued_locally() {
+            None
+        } else if acquisition.is_behind_failing_call(ahead, &self.context) {
+            Some(LocalBlocker::FailingWaiter)
         } else {
-            acquisition.is_queued_locally().then_some(LocalBlocker::Waiter)
+            Some(LocalBlocker::Waiter)
         }
     }
 

@@ -362,6 +362,7 @@ impl Engine {
         let RequestId { slot, generation, kind } = envelope.request_id;
         let sender = SlotId { slot, generation };
 
+        self.context.redlock.unanswered_since[node] = None;
         // An error may come from this process's end of the connection, so it does not show that the node is alive.
         if envelope.reply.error().is_none() {
             self.context.redlock.nodes.note_reply(node, self.context.redlock.now);

@@ -507,6 +507,11 @@ impl NodeTable {
         self.write_refusals[node].as_ref()
     }
 
+    /// Why the node would grant no lock: it cannot vote, or it refuses writes.
+    pub(crate) fn grant_error(&self, node: usize, now: Instant) -> Option<NodeError> {
+        self.error_at(node, now).or_else(|| self.write_refusals[node].clone())
+    }
+
     /// Notes the node's reply to an acquire, which may begin or end a [refusal](Self::write_refusal).
     /// Returns the change to report, if there is one.
     pub(crate) fn note_vote(&mut self, node: usize, error: Option<&NodeError>, now: Instant) -> Option<NodeChange> {

@@ -171,12 +171,14 @@ impl LocalQueue {
         self.heads().filter(|(order, _)| permit < order.mode().permit_count()).min_by_key(|(order, _)| order.arrival())
     }
 
-    /// The call that all others wait for: a holder, or else the delegate, or else the head.
+    /// The call that all others wait for: a holder, or else the delegate, or else a call that has reserved a permit,
+    /// or else the head.
     fn foremost_call(&self) -> Option<SlotId> {
         let holder = self.permits.iter().find(|permit| permit.is_held).and_then(|permit| permit.owner);
         holder
             .or_else(|| self.shared_holders.first().copied())
             .or(self.delegate)
+            .or_else(|| self.permits.iter().find_map(|permit| permit.owner))
             .or_else(|| self.head(0).map(|(_, call)| call))
     }
 

@@ -45,6 +45,8 @@ pub(crate) struct RedlockContext {
     pub(super) unreturned_tickets: BTreeSet<(LockId, usize, LockId)>,
     /// The time of the engine's current step.
     pub(crate) now: Instant,
+    /// For each node, when the first request since its last reply was sent. `None` if there has been no such request.
+    pub(crate) unanswered_since: Vec<Option<Instant>>,
     /// A hash of all connections that this engine has had. See [`Self::generate_lock_id`], which is its only use.
     id_entropy: u64,
 }
@@ -57,6 +59,8 @@ impl core::hash::Hash for RedlockContext {
             config: _,
             // Each step sets it anew before anything reads it.
             now: _,
+            // It only decides which error a call gets.
+            unanswered_since: _,
             nodes,
             slots,
             requests,
@@ -80,6 +84,7 @@ impl RedlockContext {
             unreturned_tickets: BTreeSet::new(),
             config,
             now: Instant::ZERO,
+            unanswered_since: vec![None; node_count],
             id_entropy: 0,
         }
     }
@@ -188,6 +193,10 @@ impl RedlockContext {
     /// Swaps the node's outgoing requests with `buffer`, which must be empty. This lets both sides reuse their memory.
     pub(crate) fn take_requests(&mut self, node: usize, buffer: &mut Vec<Request>) {
         core::mem::swap(buffer, &mut self.requests[node]);
+
+        if !buffer.is_empty() {
+            self.unanswered_since[node].get_or_insert(self.now);
+        }
     }
 
     pub(crate) fn has_requests(&self, node: usize) -> bool {
