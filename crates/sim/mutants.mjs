@@ -526,7 +526,7 @@ export const mutants = {
   ],
   WindowStartsOpen: [
     'The admission window begins at its largest size.',
-    ['context.rs', 'Admission::new(config.initial_window)', 'Admission::new(1024)'],
+    ['context.rs', 'config.initial_window', '1024'],
   ],
   WindowGrowsUnused: [
     'Fast rounds widen the admission window even while it is not used, and it never shrinks back.',

@@ -6,6 +6,8 @@
 //!
 //! - It begins small, and each fast round widens it by one, so it doubles with each round trip (slow start, RFC 5681).
 //! - A slow round halves it. Rounds count as slow well before they time out, as in delay-based congestion control.
+//! - Between the two, it grows by a few percent for each round trip (congestion avoidance). The delay may only mean that
+//!   the nodes have become more distant, and trying a larger window is the way to find out.
 //! - It only grows while it is used, and shrinks back when it is not (RFC 7661). Otherwise a trickle of fast calls would
 //!   leave it wide open for the next burst.
 
@@ -18,6 +20,9 @@ use crate::time::Instant;
 const MAX_WINDOW: usize = 1024;
 /// However slow the nodes are, the window keeps this share of its initial size.
 const MIN_WINDOW_DIVISOR: usize = 8;
+/// In congestion avoidance, this many rounds widen the window by one, or a whole window if that is smaller. As in Scalable
+/// TCP, a large window then grows by a share of its size, because one more for each round trip would take minutes.
+const ROUNDS_PER_INCREASE: usize = 32;
 /// A window that has not been half full for this long no longer says what the nodes can take.
 const UNUSED_WINDOW_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -44,8 +49,13 @@ pub(crate) struct Admission {
     /// When the window was last halved. Rounds that began earlier must not shrink it again, because their duration says
     /// nothing about the smaller window.
     halved_at: Option<Instant>,
-    /// The duration of the fastest round so far, which tells distant nodes from overloaded ones.
+    /// How many rounds have finished in congestion avoidance since it last widened the window.
+    avoidance_count: usize,
+    /// The duration of the fastest round, which tells distant nodes from overloaded ones. It rises only if rounds are slow
+    /// even at the smallest window, where their delay cannot be of this process's own making.
     min_rtt: Duration,
+    /// `min_rtt` never rises above this, because other processes may be overloading the nodes.
+    max_rtt: Duration,
     /// Counts how often the window was found full. All of `in_flight` is swept whenever this is back at zero.
     sweep_counter: usize,
     /// The arrival number of the last call that had to wait.
@@ -61,7 +71,9 @@ impl core::hash::Hash for Admission {
             initial_window: _,
             used_at: _,
             halved_at: _,
+            avoidance_count: _,
             min_rtt: _,
+            max_rtt: _,
             in_flight,
             waiting,
             sweep_counter,
@@ -73,7 +85,7 @@ impl core::hash::Hash for Admission {
 }
 
 impl Admission {
-    pub(crate) fn new(initial_window: usize) -> Self {
+    pub(crate) fn new(initial_window: usize, node_timeout: Duration) -> Self {
         Self {
             in_flight: VecDeque::new(),
             waiting: BTreeSet::new(),
@@ -81,7 +93,9 @@ impl Admission {
             initial_window,
             used_at: Instant::ZERO,
             halved_at: None,
+            avoidance_count: 0,
             min_rtt: Duration::MAX,
+            max_rtt: node_timeout * 2 / 5,
             sweep_counter: 0,
             last_arrival: 0,
         }
@@ -96,8 +110,11 @@ impl Admission {
         deadline: Instant,
         is_active: impl Fn(RoundId) -> bool,
     ) -> bool {
-        if now > self.used_at + UNUSED_WINDOW_TIMEOUT {
-            self.window = self.window.min(self.initial_window);
+        if now > self.used_at + UNUSED_WINDOW_TIMEOUT && self.window > self.initial_window {
+            // A steady load keeps what it needs, because congestion avoidance would take long to give that back.
+            self.in_flight.retain(|round| is_active(*round));
+            self.window = (2 * self.in_flight.len()).clamp(self.initial_window, self.window);
+            self.used_at = now;
         }
 
         let is_admitted = self.waiting.is_empty() && self.has_capacity(is_active);
@@ -138,13 +155,34 @@ impl Admission {
         let max_delay = timeout.saturating_sub(self.min_rtt);
 
         // By the time that a round reports its delay, the window has doubled, and the releases have joined the load. So
-        // it has to stop growing long before the limit.
-        if delay < max_delay / 8 && (is_used || self.window < self.initial_window) {
-            self.window = MAX_WINDOW.min(self.window + 1);
-        } else if delay >= max_delay / 2 && self.halved_at.is_none_or(|at| began >= at) {
-            self.window = (self.window / 2).max(self.initial_window.div_ceil(MIN_WINDOW_DIVISOR));
-            self.halved_at = Some(now);
+        // slow start has to end long before the limit.
+        if delay >= max_delay / 2 {
+            self.on_slow_round(now, began);
+        } else if is_used || self.window < self.initial_window {
+            self.grow(delay < max_delay / 8);
         }
+    }
+
+    fn grow(&mut self, is_slow_start: bool) {
+        self.avoidance_count += 1;
+        if is_slow_start || self.avoidance_count >= self.window.min(ROUNDS_PER_INCREASE) {
+            self.window = MAX_WINDOW.min(self.window + 1);
+            self.avoidance_count = 0;
+        }
+    }
+
+    fn on_slow_round(&mut self, now: Instant, began: Instant) {
+        if self.halved_at.is_some_and(|at| began < at) {
+            return;
+        }
+
+        let min_window = self.initial_window.div_ceil(MIN_WINDOW_DIVISOR);
+        let duration = now.saturating_duration_since(began);
+        if self.window == min_window && duration <= self.max_rtt {
+            self.min_rtt = duration;
+        }
+        self.window = (self.window / 2).max(min_window);
+        self.halved_at = Some(now);
     }
 
     /// Forgets finished rounds, and returns whether another round fits into the window.
@@ -207,7 +245,7 @@ mod tests {
 
     #[test]
     fn calls_are_admitted_in_the_order_of_their_deadlines() {
-        let mut admission = Admission::new(INITIAL_WINDOW);
+        let mut admission = Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
         for slot in 0..INITIAL_WINDOW + 3 {
             let is_admitted = admission.try_admit(at(0), (call(slot), 1), at(5000), |_| true);
             assert_eq!(is_admitted, slot < INITIAL_WINDOW);
@@ -225,7 +263,7 @@ mod tests {
 
     #[test]
     fn finished_rounds_behind_a_slow_round_do_not_fill_the_window() {
-        let mut admission = Admission::new(INITIAL_WINDOW);
+        let mut admission = Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
         for slot in 0..10 * INITIAL_WINDOW {
             let is_admitted = admission.try_admit(at(0), (call(slot), 1), at(5000), |(call, _)| call.slot == 0);
             assert!(is_admitted, "call {slot}");
@@ -235,20 +273,35 @@ mod tests {
     #[test]
     fn the_window_doubles_with_each_round_trip_however_distant_the_nodes_are() {
         for rtt_ms in [1, 200] {
-            let begun = run_burst(&mut Admission::new(INITIAL_WINDOW), 0, [rtt_ms; 7]);
+            let begun = run_burst(&mut Admission::new(INITIAL_WINDOW, NODE_TIMEOUT), 0, [rtt_ms; 7]);
             assert_eq!(begun, [32, 64, 128, 256, 512, 1024, 1024]);
         }
     }
 
     #[test]
-    fn the_window_stops_growing_when_rounds_queue_and_is_halved_while_they_are_slow() {
-        let begun = run_burst(&mut Admission::new(INITIAL_WINDOW), 0, [1, 70, 70, 130, 130, 250, 250, 250, 1, 1]);
-        assert_eq!(begun, [32, 64, 64, 64, 32, 16, 8, 4, 4, 8]);
+    fn the_window_grows_slowly_when_rounds_queue_and_is_halved_while_they_are_slow() {
+        let begun =
+            run_burst(&mut Admission::new(INITIAL_WINDOW, NODE_TIMEOUT), 0, [1, 70, 70, 130, 130, 250, 250, 250, 1, 1]);
+        assert_eq!(begun, [32, 64, 66, 68, 34, 17, 8, 4, 4, 8]);
+    }
+
+    #[test]
+    fn the_window_reaches_its_largest_size_within_ten_seconds_after_the_nodes_have_become_distant() {
+        let admission = &mut Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
+        run_rounds(admission, 0, 1, 1);
+        assert_eq!(run_burst(admission, 1, [80; 125]).last(), Some(&MAX_WINDOW));
+    }
+
+    #[test]
+    fn the_window_stays_at_its_smallest_size_for_as_long_as_other_processes_overload_the_nodes() {
+        let admission = &mut Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
+        run_rounds(admission, 0, 1, 1);
+        assert_eq!(run_burst(admission, 1, [140; 500]).last(), Some(&4));
     }
 
     #[test]
     fn each_burst_begins_with_a_small_window() {
-        let mut admission = Admission::new(INITIAL_WINDOW);
+        let mut admission = Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
         for ms in 0..500 {
             run_rounds(&mut admission, ms, 1, 3);
         }
