@@ -502,11 +502,7 @@ export const mutants = {
   ],
   JumpsQueue: [
     'A process that has released a lock requests it again at once, although another waiter was notified.',
-    [
-      'acquire/mod.rs',
-      'time_slice.remote_waiters != RemoteWaiters::None && context.common.is_ready_for_rounds()',
-      'false',
-    ],
+    ['acquire/mod.rs', 'wants_queue && context.common.is_ready_for_rounds()', 'false'],
   ],
   RenewsBeyondMaxHold: [
     'Renewals ignore maxHold.',

@@ -325,14 +325,19 @@ impl Acquisition {
         }
 
         let has_waited_remotely = self.stop_following(context);
-        let must_enqueue = time_slice.remote_waiters != RemoteWaiters::None && context.common.is_ready_for_rounds();
+        let yield_until = time_slice.yield_until.filter(|until| context.now() < *until && *until < wait_end);
+
+        // A call that is about to yield to processes that poll may as well find out whether they still have to.
+        let tests_queue = yield_until.is_some() && context.common.is_queue_refusal_in_doubt(self.client);
+        let wants_queue = time_slice.remote_waiters != RemoteWaiters::None || tests_queue;
+        let must_enqueue = wants_queue && context.common.is_ready_for_rounds();
         if must_enqueue && !has_waited_remotely && self.enqueue_remote(context) {
             context.common.local_queues.offer_delegate(context.call, &self.queues);
             return Some(self.sleep_and_log(context));
         }
 
         // Leave the key free for processes that poll, if the call has the time.
-        let yield_until = time_slice.yield_until.filter(|until| context.now() < *until && *until < wait_end)?;
+        let yield_until = yield_until?;
         log_call!(context.call, &self.params.keys, Yields(yield_until.saturating_duration_since(context.now())));
         self.phase = Phase::Sleeping(SleepTimers::default().with(SleepTimer::Yield, Some(yield_until)));
         Some(NextAction::Wait(self.timer()))

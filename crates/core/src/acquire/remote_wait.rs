@@ -343,8 +343,8 @@ impl RemoteWait {
         }
     }
 
-    /// A node has replied to an enqueue request with an error. Returns whether the call should retry soon.
-    pub(super) fn on_enqueue_failed(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) -> bool {
+    /// A node has replied to an enqueue request with an error.
+    pub(super) fn on_enqueue_failed(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) {
         let kind = reply.error().map(|error| error.kind);
 
         // A call that still counts as queued is enqueued again as soon as the connection is back.
@@ -352,9 +352,7 @@ impl RemoteWait {
 
         if kind == Some(NodeErrorKind::NoPerm) {
             context.record_queue_refusal(node, self.client);
-            return false;
         }
-        true
     }
 
     /// A node has enqueued the call behind `ahead` other waiters, and the call cannot have the key yet.

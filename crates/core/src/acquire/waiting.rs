@@ -361,11 +361,10 @@ impl Acquisition {
         }
 
         let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
-            if self.remote.on_enqueue_failed(context.common, node, reply) {
-                return self.schedule_retry(context, *HEAD_CHECK_INTERVAL.end());
-            }
-            return NextAction::Wait(self.timer());
+            self.remote.on_enqueue_failed(context.common, node, reply);
+            return self.schedule_retry(context, *HEAD_CHECK_INTERVAL.end());
         };
+        context.common.record_enqueued(self.client);
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
         let had_granted = self.round.tally().votes().get(node).is_some_and(|vote| vote.granted.contains(key_index));

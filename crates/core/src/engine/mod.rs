@@ -217,10 +217,10 @@ impl Engine {
         self.context.membership.remove_prefix(&client.record_key);
 
         // A later client with this prefix subscribes again, so the refusals end with the prefix's last client.
-        let EngineContext { notification_refusals, clients, .. } = &mut self.context;
+        let EngineContext { queue_refusals, clients, .. } = &mut self.context;
         let is_prefix_in_use = || clients.iter().any(|other| !other.is_closed && other.key_prefix == client.key_prefix);
-        if notification_refusals.contains_key(&client.key_prefix) && !is_prefix_in_use() {
-            notification_refusals.remove(&client.key_prefix);
+        if queue_refusals.contains(&client.key_prefix) && !is_prefix_in_use() {
+            queue_refusals.forget_prefix(&client.key_prefix);
         }
     }
 

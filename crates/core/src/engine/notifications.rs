@@ -22,18 +22,19 @@ impl Engine {
         let waiters = self.dequeue_remote_waiters(|_| true);
 
         self.context.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
-        self.context.notification_refusals.retain(|_, refusing_nodes| {
-            refusing_nodes.remove(node);
-            !refusing_nodes.is_empty()
-        });
+        self.context.queue_refusals.forget_node(node);
 
         self.resume_waiting(platform, waiters);
     }
 
     /// Handles a node's refusal to notify the waiters with this key prefix. Those in its queues go back to polling.
     pub(super) fn on_subscription_refused(&mut self, platform: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
-        let waiters = self.dequeue_remote_waiters(|prefix| *prefix == *key_prefix);
-        self.context.notification_refusals.entry(key_prefix).or_default().insert(node);
+        // A connection repeats a refused subscription, and the waiters on other nodes need not hear of that.
+        let now = self.context.now();
+        let is_known = self.context.queue_refusals.refusing_nodes(&key_prefix, now).contains(node);
+        let waiters = self.dequeue_remote_waiters(|prefix| !is_known && *prefix == *key_prefix);
+
+        self.context.queue_refusals.on_refused(key_prefix, node, now);
         self.resume_waiting(platform, waiters);
     }
 
