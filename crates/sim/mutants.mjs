@@ -522,11 +522,40 @@ export const mutants = {
   ],
   WindowStartsOpen: [
     'The admission window begins at its largest size.',
-    ['context.rs', 'config.initial_window', '1024'],
+    [
+      'context.rs',
+      'Admission::new(config.initial_window, config.node_timeout)',
+      'Admission::new(1024, config.node_timeout)',
+    ],
   ],
   WindowGrowsUnused: [
     'Fast rounds widen the admission window even while it is not used, and it never shrinks back.',
     ['queue/admission.rs', '2 * (self.in_flight.len() + self.waiting.len()) >= self.window', 'true'],
+  ],
+  NoCongestionAvoidance: [
+    'The admission window only grows while rounds are nearly as fast as the fastest one ever.',
+    ['queue/admission.rs', 'self.avoidance_count += 1;', ''],
+  ],
+  DistanceStaysOverload: [
+    'Rounds that are slow even at the smallest admission window still count as a sign of overload.',
+    ['queue/admission.rs', 'duration <= self.max_rtt', 'false'],
+  ],
+  RefusalLastsForEver: [
+    'A process goes on polling after the nodes have begun to accept its waiters.',
+    ['queue/refusals.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],
+  ],
+  YieldsForEver: [
+    'A process that never has to wait does not find out that other processes no longer poll.',
+    ['acquire/mod.rs', 'yield_until.is_some() && context.common.is_queue_refusal_in_doubt(self.client)', 'false'],
+  ],
+  FailingWaiterIsRival: [
+    'A call that has only waited behind a call without a quorum is told that its key is busy.',
+    ['engine/give_up.rs', 'acquisition.is_behind_failing_call(ahead, &self.context)', 'false'],
+  ],
+  ReservedPermitIsNoRival: [
+    'A call reports that the nodes are unavailable if other calls of its process have reserved all permits.',
+    ['acquire/permit.rs', 'self.contended = true;', ''],
+    ['acquire/permit.rs', 'self.phase = Phase::QueuedLocally;', ''],
   ],
   SendsLostRounds: [
     'A round that cannot win is still sent to the remaining nodes.',

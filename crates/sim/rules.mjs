@@ -29,6 +29,10 @@ export const rules = {
   local_fairness:
     'The waiters of one process acquire a lock in order, and hand it over to each other for at most one time slice (`handoverLimit`).',
   errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
+  busy_means_rival:
+    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault.',
+  unavailable_means_fault:
+    'Without faults, no call is told that the nodes are unavailable, except after a split vote or a very short wait.',
   loss_detected:
     'Once the replies show that too few nodes hold the key for a quorum, the holder knows that the lock is lost.',
   ttl_held: 'Nobody acquires a lock with `holdForTtl` until its ttl has passed since the grant.',
@@ -51,5 +55,7 @@ export const rules = {
   burst_is_served: 'A burst of calls that slow servers can handle within half of its wait is served in full.',
   no_lost_rounds: 'A round that cannot win, because too many nodes are down, is not sent to the healthy ones.',
   progress: 'A key or a permit does not stay free for long while a call waits for it.',
+  as_good_as_new:
+    'Half a minute after a permission has come back or the round trips have changed, an old process fails no more calls than a new one, and its median wait is at most twice as long.',
   liveness: 'Once the faults have ended and a quorum works, each process can acquire each key.',
 }

@@ -54,6 +54,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             forbids_lock_loss: false,
             failure_violates: None,
             minority_outage: None,
+            comparison: None,
         };
 
         let mut ops = Vec::new();

@@ -22,7 +22,9 @@ pub(crate) fn shrink(plan: &Plan, invariant: &str) -> (Plan, Outcome) {
             }
         }
 
-        for index in (0..smallest.ops.len()).rev() {
+        // A comparison means nothing unless both processes keep their calls.
+        let removable_count = if plan.comparison.is_some() { 0 } else { smallest.ops.len() };
+        for index in (0..removable_count).rev() {
             let mut candidate = smallest.clone();
             candidate.ops.remove(index);
             if still_fails(&candidate) {

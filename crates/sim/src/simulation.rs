@@ -126,6 +126,8 @@ pub(crate) struct Simulation {
     /// The first violation.
     pub(crate) violation: Option<Violation>,
 
+    /// For the error classes: the longest extra delay that a message has had a chance of so far.
+    pub(crate) slowest_message_us: u64,
     /// For `ttl_held`: until when nobody may acquire a lock with `holdForTtl`, by permit index.
     pub(crate) hold_until: BTreeMap<usize, Time>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
@@ -185,6 +187,7 @@ impl Simulation {
             },
             young_rounds: BTreeMap::new(),
             violation: None,
+            slowest_message_us: plan.latency.slow_max_us,
             hold_until: BTreeMap::new(),
             tokens: BTreeMap::new(),
             round_starts: BTreeMap::new(),
@@ -238,6 +241,7 @@ impl Simulation {
             let next = if self.is_finished() { None } else { self.events.pop_first() };
             let Some(((at, _), event)) = next else {
                 self.check_no_leaks();
+                self.check_as_good_as_new();
                 return;
             };
 
@@ -280,7 +284,8 @@ impl Simulation {
         if let EngineInput::Reply { node, .. }
         | EngineInput::NodeStatusChanged { node, .. }
         | EngineInput::Notified { node, .. }
-        | EngineInput::Subscribed { node, .. } = &mut event
+        | EngineInput::Subscribed { node, .. }
+        | EngineInput::SubscriptionRefused { node, .. } = &mut event
         {
             *node = self.plan.engine_node_index(process, *node)?;
         }

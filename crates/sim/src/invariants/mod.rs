@@ -5,13 +5,16 @@
 //!
 //! - [`safety`] checks that locks, tokens and errors are correct.
 //! - [`answers`] checks that each request gets one answer, and [`renewal`] that renewals stop in time.
+//! - [`error_classes`] checks that "busy" means a rival, and "unavailable" a fault.
 //! - [`tickets`] checks that a transferred lock reaches one receiver, with nobody in between.
-//! - [`liveness`] checks that waiters make progress.
+//! - [`liveness`] checks that waiters make progress, and [`recovery`] that a fault leaves no trace in a process.
 //! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
 
 pub(crate) mod answers;
+pub(crate) mod error_classes;
 pub(crate) mod fairness;
 pub(crate) mod liveness;
+pub(crate) mod recovery;
 pub(crate) mod renewal;
 pub(crate) mod safety;
 pub(crate) mod tickets;
@@ -24,6 +27,7 @@ impl Simulation {
     /// Checks the invariants that must hold after every event.
     pub(crate) fn check_invariants(&mut self) {
         if self.violation.is_none() {
+            self.note_outages();
             self.check_holders();
             self.check_renewals_stop();
             self.check_progress();

@@ -91,6 +91,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         forbids_lock_loss: false,
         failure_violates: None,
         minority_outage: None,
+        comparison: None,
     };
     plan.faults = draw_faults(rng, &plan);
     pick_scenario(rng, &mut plan, &mut ops);

@@ -78,6 +78,7 @@ pub(crate) struct Plan {
     pub(crate) failure_violates: Option<&'static str>,
     /// An outage that begins when all other faults end.
     pub(crate) minority_outage: Option<MinorityOutage>,
+    pub(crate) comparison: Option<Comparison>,
 }
 
 impl Plan {
@@ -174,6 +175,14 @@ pub(crate) struct MinorityOutage {
     pub(crate) servers: Vec<usize>,
     /// Whether the servers freeze with their connections open, instead of being killed.
     pub(crate) are_frozen: bool,
+}
+
+/// Two processes that make the same calls `from` this time on, and of which only the old one has lived through a fault.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Comparison {
+    pub(crate) old_process: usize,
+    pub(crate) new_process: usize,
+    pub(crate) from: Time,
 }
 
 /// The distribution of delays. A message takes the base latency plus a uniform jitter, and a few messages are slow.
@@ -304,6 +313,8 @@ pub(crate) enum FaultKind {
     Duplicate { process: usize, node: usize, delay: Time },
     /// A server has no memory for new keys.
     OutOfMemory { server: usize, duration: Time },
+    /// The ACL of a server lacks a permission that waiters need.
+    Deny { server: usize, permission: Permission, duration: Time },
     /// The wall clock of a server jumps forward, or backward if `ms` is negative.
     ClockJump { server: usize, ms: i64 },
     /// All locks on a server are deleted, and its fences too if `fences` is set.
@@ -314,6 +325,14 @@ pub(crate) enum FaultKind {
     ForeignWrite { server: usize, key: u8, ms: Option<u64> },
     /// A host name in the membership of a process now resolves to another node.
     DnsChange { process: usize, from: usize, to: usize },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Permission {
+    /// To subscribe to a channel.
+    Channels,
+    /// To enqueue a waiter.
+    Queues,
 }
 
 /// What a server loses when it restarts.

@@ -6,11 +6,13 @@
 //!
 //! The calls are passed beside the plan, because [`Plan::ops`] is filled in last.
 
+pub(crate) mod crowds;
 pub(crate) mod fairness;
 pub(crate) mod flaky_server;
 pub(crate) mod membership;
 pub(crate) mod overload;
 pub(crate) mod probation;
+pub(crate) mod recovery;
 pub(crate) mod restarts;
 pub(crate) mod several_keys;
 pub(crate) mod verdicts;
@@ -27,7 +29,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 78 || !is_eligible(plan) {
+    if choice >= 82 || !is_eligible(plan) {
         return;
     }
 
@@ -74,6 +76,9 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         61 => verdicts::split_vote(rng, plan, ops),
         62..64 if has_rivals => verdicts::disturb_receiver(rng, plan, ops),
         64..70 if has_rivals => verdicts::redeem_during_rollout(rng, plan, ops),
+        78..81 => crowds::arrive_together(rng, plan, ops, servers),
+        81 if rng.percent(50) => recovery::lengthen_round_trips(rng, plan, ops, servers),
+        81 => recovery::repair_acl(rng, plan, ops),
         _ => plan.is_scenario = false,
     }
 }

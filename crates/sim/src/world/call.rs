@@ -32,6 +32,12 @@ fn keys_from_mask(key_mask: u8) -> Keys {
     Keys::many((0..KEYS.len()).filter(|key| key_mask >> key & 1 == 1).map(|key| KEYS[key].into()).collect())
 }
 
+/// The mask of the keys that a request is about, whichever of their permits or other companions it names.
+pub(crate) fn mask_from_keys(keys: &Keys) -> u8 {
+    let index_of = |name: &str| KEYS.iter().position(|key| name.split(':').next() == Some(key));
+    keys.iter().filter_map(index_of).fold(0, |key_mask, key| key_mask | 1 << key)
+}
+
 /// The stages of a call. A successful call passes through all of them in order, except `Cancelling`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallState {
@@ -58,7 +64,13 @@ pub(crate) struct Call {
     pub(crate) started_at: Time,
     /// When the call started, by the monotonic clock of its process.
     pub(crate) local_started_at: Instant,
-    /// The order in which calls have started, which also distinguishes calls that start at the same time.
+    /// When the call ended, or `Time::MAX` if it has not.
+    pub(crate) ended_at: Time,
+    /// Whether the engine knew that it could grant no locks when the call started.
+    pub(crate) was_outage_known: bool,
+    /// How long the call has waited for its lock, or `None` if it has got none.
+    pub(crate) waited: Option<Time>,
+    /// The order in which calls have started, from 1. It also distinguishes calls that start at the same time.
     pub(crate) order: u64,
     /// How many steps the engine had made when the call started.
     pub(crate) first_step: u32,
@@ -130,6 +142,9 @@ impl Calls {
             slot: 0,
             started_at: 0,
             local_started_at: Instant::ZERO,
+            ended_at: Time::MAX,
+            was_outage_known: false,
+            waited: None,
             order: 0,
             first_step: 0,
             hold: None,
@@ -158,8 +173,9 @@ impl Calls {
     }
 
     /// Records that a call has ended.
-    pub(crate) fn close(&mut self, call: usize) {
+    pub(crate) fn close(&mut self, call: usize, now: Time) {
         self.all[call].state = CallState::Ended;
+        self.all[call].ended_at = now;
         self.open.retain(|other| *other != call);
         self.clear_hold(call);
     }

@@ -1,10 +1,10 @@
 //! What the servers do: they execute requests, publish notifications to waiters, and are killed and started again.
 
-use quorlock_core::{ChannelId, Command, EngineInput, Notification, Reply, Request, RequestKind};
+use quorlock_core::{ChannelId, Command, EngineInput, Notification, RESUBSCRIBE_DELAY, Reply, Request, RequestKind};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
-use crate::plan::{DataLoss, Trigger};
+use crate::plan::{DataLoss, Permission, Trigger};
 use crate::simulation::Simulation;
 use crate::trace::{describe_request, encode_request_kind};
 
@@ -70,7 +70,8 @@ impl Simulation {
             let is_subscribed = self.plan.can_notify
                 && self.processes[process].is_alive
                 && self.plan.addresses[node] == server
-                && link.is_working();
+                && link.is_working()
+                && link.subscription_refused_at.is_none();
 
             is_subscribed.then(|| (channel_id(process, link.epoch), process, node))
         })
@@ -114,6 +115,25 @@ impl Simulation {
     pub(crate) fn report_subscription(&mut self, process: usize, node: usize) {
         let channel = channel_id(process, self.link(process, node).epoch);
         self.step(process, EngineInput::Subscribed { node, channel: self.plan.can_notify.then_some(channel) });
+        self.subscribe(process, node);
+    }
+
+    /// Does what a real connection does before it sends a batch of requests.
+    pub(crate) fn repeat_refused_subscription(&mut self, process: usize, node: usize) {
+        let refused_at = self.link(process, node).subscription_refused_at;
+        if refused_at.is_some_and(|at| self.now >= at + RESUBSCRIBE_DELAY.as_nanos() as Time) {
+            self.subscribe(process, node);
+        }
+    }
+
+    /// Lets the server's ACL decide on the subscription of a connection, and reports a refusal to the engine.
+    fn subscribe(&mut self, process: usize, node: usize) {
+        let is_refused = self.servers[self.plan.addresses[node]].denied == Some(Permission::Channels);
+        self.link(process, node).subscription_refused_at = is_refused.then_some(self.now);
+
+        if is_refused {
+            self.step(process, EngineInput::SubscriptionRefused { node, key_prefix: "".into() });
+        }
     }
 
     /// Kills a server, which resets all its connections, and schedules its start after `downtime`.

@@ -44,6 +44,7 @@ impl Simulation {
         for (server, clock) in self.servers.iter_mut().zip(&self.plan.servers) {
             server.clock = clock.clone();
             server.end_all_oom_faults();
+            server.denied = None;
             server.lag = 0;
             server.service_time = 0;
             server.delete_foreign_keys();

@@ -104,6 +104,10 @@ impl Simulation {
                 self.servers[server].start_oom_fault();
                 Some(duration)
             }
+            FaultKind::Deny { server, permission, duration } => {
+                self.servers[server].denied = Some(permission);
+                Some(duration)
+            }
             FaultKind::ClockJump { server, ms } => {
                 self.servers[server].clock.wall += ms * 1000;
                 None
@@ -186,6 +190,7 @@ impl Simulation {
                 self.redeliver_blocked_messages(process, node);
             }
             FaultKind::OutOfMemory { server, .. } => self.servers[server].end_oom_fault(),
+            FaultKind::Deny { server, .. } => self.servers[server].denied = None,
             _ => {}
         }
     }
@@ -257,7 +262,7 @@ impl Simulation {
         let own_calls: Vec<usize> =
             self.calls.open.iter().copied().filter(|call| self.calls.process(*call) == process).collect();
         for call in own_calls {
-            self.calls.close(call);
+            self.calls.close(call, self.now);
         }
 
         // The last requests of the process usually still reach the servers.

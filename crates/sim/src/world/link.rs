@@ -26,6 +26,7 @@ pub(crate) struct InFlightRequest {
     pub(crate) request_id: RequestId,
     pub(crate) command: Command,
     pub(crate) id: LockId,
+    pub(crate) key_mask: u8,
 }
 
 /// What is remembered of a closed connection, to decide what happens to the requests that were still in the network.
@@ -75,6 +76,8 @@ pub(crate) struct Link {
     pub(crate) in_flight: VecDeque<InFlightRequest>,
     /// Set while the node counts as down because of a timeout: the time of that timeout, or of the latest reply since.
     pub(crate) unresponsive_since: Option<Instant>,
+    /// When the server last refused the subscription, or `None` if it has accepted it.
+    pub(crate) subscription_refused_at: Option<Time>,
     /// Whether a timeout check is scheduled.
     pub(crate) has_timeout_check: bool,
     /// When the latest timeout check is due. A check that fires before this time has been superseded.
@@ -100,6 +103,7 @@ impl Link {
             run: 0,
             in_flight: VecDeque::new(),
             unresponsive_since: None,
+            subscription_refused_at: None,
             has_timeout_check: false,
             timeout_check_at: 0,
             reconnect_backoff: MIN_RECONNECT_BACKOFF,

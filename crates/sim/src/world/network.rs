@@ -11,6 +11,7 @@ use quorlock_core::{
     RoundRule, SharedCommand,
 };
 
+use super::call::mask_from_keys;
 use super::link::{InFlightRequest, connection_error};
 use crate::clock::{MS, Time};
 use crate::event::SimEvent;
@@ -39,6 +40,8 @@ impl Simulation {
         for node in 0..self.plan.config.node_count {
             let Some(index) = self.plan.engine_node_index(process, node) else { continue };
             if self.processes[process].engine.has_requests(index) {
+                self.repeat_refused_subscription(process, node);
+
                 let mut requests = Vec::new();
                 self.processes[process].engine.take_requests(index, &mut requests);
                 for request in requests {
@@ -124,6 +127,7 @@ impl Simulation {
             request_id: request.request_id,
             command: request.command.clone(),
             id: request.id,
+            key_mask: mask_from_keys(&request.keys),
         });
         let arrival = link.draw_request_arrival(now, &latency);
         let epoch = link.client_epoch;
@@ -240,6 +244,7 @@ impl Simulation {
         if let Some(request) = request {
             self.excuse_late_reply(local_now.saturating_duration_since(request.sent_at), &request);
             self.check_loss_detected(process, node, &request, &reply);
+            self.note_rival(process, request.key_mask, &reply);
         }
 
         let node_timeout = self.plan.process_config(process).node_timeout;

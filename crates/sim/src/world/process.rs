@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorlock_core::{ClientId, Config, Engine, Instant, Platform, SlotIndex};
 
-use super::call::KEY_MASK_COUNT;
+use super::call::{KEY_MASK_COUNT, KEYS};
 use crate::clock::{Clock, Time};
 use crate::event::SimEvent;
 use crate::invariants::time_slice::TimeSlice;
@@ -50,6 +50,10 @@ pub(crate) struct Process {
     pub(crate) time_slices: BTreeMap<u8, TimeSlice>,
     /// For `order` and `starvation`: how often other processes have overtaken this one while it waits, by key mask.
     pub(crate) overtake_counts: [u32; KEY_MASK_COUNT],
+    /// For `busy_means_rival`: when the process last learnt of a rival for each key.
+    pub(crate) rival_seen_at: [Option<Time>; KEYS.len()],
+    /// For `busy_means_rival`: since when too few servers can serve the process, whether it knows that or not.
+    pub(crate) cut_off_since: Option<Time>,
     /// When a pause, a stall or a crash last began or ended, or 0 if none has.
     pub(crate) disrupted_at: Time,
     /// When the process last connected to a node.
@@ -85,6 +89,8 @@ impl Process {
             step_count: 0,
             time_slices: BTreeMap::new(),
             overtake_counts: [0; _],
+            rival_seen_at: [None; _],
+            cut_off_since: None,
             disrupted_at: 0,
             connected_at: 0,
             dns_changed_at: 0,

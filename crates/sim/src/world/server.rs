@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorlock_core::{LockId, MemoryServer, Reply, Request, ServerIdentity, StoredKey, StoredValue};
+use quorlock_core::{
+    LockId, MemoryServer, NodeError, NodeErrorKind, Reply, Request, RequestKind, ServerIdentity, StoredKey, StoredValue,
+};
 
 use crate::clock::{Clock, Time};
 use crate::event::SimEvent;
-use crate::plan::DataLoss;
+use crate::plan::{DataLoss, Permission};
 
 /// The uptime of each server when a history begins: one day, so that no server looks as if it had just restarted.
 const INITIAL_UPTIME_MS: u64 = 86_400_000;
@@ -41,6 +43,8 @@ pub(crate) struct SimServer {
     /// How long each request takes, and when the server will have handled those that it has received.
     pub(crate) service_time: Time,
     busy_until: Time,
+    /// The permission that the server's ACL lacks at present.
+    pub(crate) denied: Option<Permission>,
     /// How many out-of-memory faults are active, since they may overlap.
     oom_fault_count: u32,
 
@@ -73,11 +77,17 @@ impl SimServer {
             lag: 0,
             service_time: 0,
             busy_until: 0,
+            denied: None,
             oom_fault_count: 0,
             grant_count: 0,
             release_count: 0,
             granted_at: BTreeMap::new(),
         }
+    }
+
+    /// Whether the server is able to grant a lock.
+    pub(crate) fn can_grant(&self) -> bool {
+        self.is_up && !self.is_frozen && self.oom_fault_count == 0
     }
 
     /// Reads the server's wall clock, in microseconds since the Unix epoch.
@@ -104,6 +114,10 @@ impl SimServer {
     }
 
     pub(crate) fn execute(&mut self, now: Time, request: &Request) -> Reply {
+        if self.denied == Some(Permission::Queues) && matches!(request.request_id.kind, RequestKind::Enqueue { .. }) {
+            return Reply::from_error(NodeError::new(NodeErrorKind::NoPerm, "this user cannot run 'zadd'"));
+        }
+
         let reply = self.store.execute(self.wall(now), request);
 
         if let Some(snapshots) = &mut self.snapshots {

@@ -61,7 +61,7 @@ impl Simulation {
 
     /// Ends a call that has released or transferred its lock. Only a successful transfer yields a ticket to deliver.
     pub(crate) fn on_released(&mut self, sender: usize, result: ReleaseResult) {
-        self.calls.close(sender);
+        self.calls.close(sender, self.now);
         if result == ReleaseResult::Unconfirmed {
             self.processes[self.calls.process(sender)].engine.take_failure(self.calls.all[sender].slot);
         }

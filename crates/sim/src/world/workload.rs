@@ -40,6 +40,7 @@ impl Simulation {
         call.started_at = self.now;
         call.local_started_at = local_now;
         call.first_step = state.step_count;
+        call.was_outage_known = !state.engine.can_grant_locks(local_now);
 
         let (op, keys) = (call.op.clone(), call.keys.clone());
         let params = AcquireParams {
@@ -131,7 +132,7 @@ impl Simulation {
         match event.kind {
             ClientEventKind::Granted => self.on_granted(process, index, event),
             ClientEventKind::Failed(failure) => self.on_failed(process, index, event.slot, failure),
-            ClientEventKind::Cancelled => self.calls.close(index),
+            ClientEventKind::Cancelled => self.calls.close(index, self.now),
             ClientEventKind::Released(result) => self.on_released(index, result),
             ClientEventKind::Lost(reason) => self.on_lost(index, reason),
             _ => {}
@@ -170,6 +171,7 @@ impl Simulation {
 
         let call = &mut self.calls.all[index];
         call.state = CallState::Held;
+        call.waited = Some(self.now - call.started_at);
         let op = call.op.clone();
         let hold = Hold {
             id,
@@ -205,6 +207,7 @@ impl Simulation {
     fn on_failed(&mut self, process: usize, index: usize, slot: SlotIndex, failure: AcquireFailure) {
         let report = self.processes[process].engine.take_failure(slot);
         self.check_errors_explained(index, failure, report.as_ref());
+        self.check_error_class(index, failure, report.as_ref());
         self.check_ticket_refusal(index);
         self.check_bounded_wait(index);
 
@@ -215,7 +218,7 @@ impl Simulation {
             self.violate(invariant, format!("call {index} has failed, although it had time enough"));
         }
 
-        self.calls.close(index);
+        self.calls.close(index, self.now);
         if self.plan.is_one_job && (failure != AcquireFailure::Contended || self.calls.open.is_empty()) {
             self.violate(
                 "job_runs",
@@ -278,6 +281,7 @@ impl Simulation {
         let process = call.op.process;
         let slot = call.slot;
         self.note_release(index);
+        self.note_holder(process, self.calls.all[index].op.keys);
         self.calls.clear_hold(index);
 
         self.trace.record(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));
