@@ -31,6 +31,7 @@ import {
 } from '../options/options'
 import { now, sleep } from '../runtime/clock'
 import type * as api from '../types'
+import { type AttemptsById, CallAttempts } from './attempts'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
 import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
 
@@ -75,6 +76,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   readonly #memory: LockSource
   readonly #memorySettings: Settings
   readonly #pending = new PendingCalls()
+  readonly #attemptsById: AttemptsById = new Map()
 
   constructor(settings: PostgresSettings, emitter: Emitter) {
     this.settings = settings
@@ -98,30 +100,35 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     if (this.isDraining) return Promise.reject(closedError(lockRequest.key))
 
     const request = this.#toPostgresRequest(lockRequest)
-    const { ttl, renew, retry, holdOptions } = request
-    const deadline = now() + retry.wait
 
-    return this.#pending.run(request, async (progress) => {
-      const { signal } = progress
-      const localLock = await this.#acquireLocalLock(request, signal)
-
-      let granted: Granted | null = null
-      try {
-        granted = await this.#pollPostgres(request, deadline, progress)
-        const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: holdOptions.maxHold })
-        const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock })
-
-        // If the call was aborted just as the lock was granted, nobody will receive the lock.
-        if (signal.aborted) await lease.release()
-        progress.detach()
-        return lease
-      } catch (error) {
-        // There is a transaction here if close() was called just as Postgres granted the lock.
-        granted?.transaction.end().catch(() => {})
-        localLock.release()
-        throw error
-      }
+    return this.#pending.run(request, (progress) => {
+      const callAttempts = new CallAttempts(this.#attemptsById, request.advisoryLocks.ids)
+      return this.#acquireInSteps(request, progress, callAttempts).finally(() => callAttempts.end())
     })
+  }
+
+  async #acquireInSteps(request: PostgresRequest, progress: CallProgress, callAttempts: CallAttempts): Promise<Lease> {
+    const { ttl, renew, retry, holdOptions } = request
+    const { signal } = progress
+    const deadline = now() + retry.wait
+    const localLock = await this.#acquireLocalLock(request, signal, callAttempts)
+
+    let granted: Granted | null = null
+    try {
+      granted = await this.#pollPostgres(request, deadline, progress, callAttempts)
+      const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: holdOptions.maxHold })
+      const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock })
+
+      // If the call was aborted just as the lock was granted, nobody will receive the lock.
+      if (signal.aborted) await lease.release()
+      progress.detach()
+      return lease
+    } catch (error) {
+      // There is a transaction here if close() was called just as Postgres granted the lock.
+      granted?.transaction.end().catch(() => {})
+      localLock.release()
+      throw error
+    }
   }
 
   limitWaits(limitMs: number): void {
@@ -155,7 +162,11 @@ export class PostgresSource implements LockSource, LeaseIssuer {
    * A call keeps its local lock until its lock in Postgres ends. The local lock has the longest possible TTL instead of
    * being renewed, so that `maxHold` does not apply to it: the call may have to wait for a long time.
    */
-  async #acquireLocalLock({ key, advisoryLocks, retry }: PostgresRequest, signal: AbortSignal): Promise<api.Lock> {
+  async #acquireLocalLock(
+    { key, advisoryLocks, retry }: PostgresRequest,
+    signal: AbortSignal,
+    callAttempts: CallAttempts,
+  ): Promise<api.Lock> {
     const { ids, shared } = advisoryLocks
 
     try {
@@ -164,6 +175,9 @@ export class PostgresSource implements LockSource, LeaseIssuer {
       // That error would name the hashes of the keys.
       if (error instanceof RedlockClosedError) throw closedError(key)
       if (!isContention(error)) throw error
+
+      const fault = callAttempts.findFault(retry.wait > 0)
+      if (fault !== null) throw unavailableError(key, 1, fault)
       throw contendedError(key, 1, 'earlier calls of this process hold it or are waiting for it')
     }
   }
@@ -175,7 +189,12 @@ export class PostgresSource implements LockSource, LeaseIssuer {
    * Polling could starve an exclusive call, because a shared key may never be without holders. So once an attempt finds
    * shared holders, the next one waits inside Postgres, which admits no new ones in the meantime.
    */
-  async #pollPostgres(request: PostgresRequest, deadline: number, progress: CallProgress): Promise<Granted> {
+  async #pollPostgres(
+    request: PostgresRequest,
+    deadline: number,
+    progress: CallProgress,
+    callAttempts: CallAttempts,
+  ): Promise<Granted> {
     const { signal } = progress
     const { key, retry, advisoryLocks } = request
     const { pool, answerTimeoutMs } = this.settings
@@ -192,11 +211,17 @@ export class PostgresSource implements LockSource, LeaseIssuer {
       try {
         const timeoutMs = Math.min(MAX_BLOCKING_WAIT_MS, Math.max(1, Math.ceil(deadline - now())))
         const wait: BlockingWait | null = sharedByOthers === null ? null : { ids: sharedByOthers, timeoutMs, signal }
+
+        // Postgres is meant to be silent while a statement waits for a lock.
+        if (wait === null) callAttempts.onAttemptBegun()
         const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait)
+        callAttempts.onAttemptEnded(null)
+
         if (result.transaction !== null) return { transaction: result.transaction, attempts }
         sharedByOthers = result.sharedByOthers
       } catch (error) {
         failure = error as CodedError
+        if (!signal.aborted) callAttempts.onAttemptEnded(failure)
       }
 
       progress.isBlocked = failure === null

@@ -6,6 +6,7 @@
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
 const { describe, test } = require('node:test')
+const { freePort } = require('../../../testbed/ports')
 const {
   countAdvisoryLocks,
   openPool,
@@ -155,6 +156,30 @@ test('a Postgres lock call times out when the pool is exhausted, and a connectio
   await waitFor(() => pool.idleCount === 1 && pool.waitingCount === 0)
   await (await provider.acquire(uniqueKey(), 1000)).release()
 })
+
+for (const [fault, getPoolOptions] of Object.entries({
+  'is down': async () => ({ connectionString: `postgres://127.0.0.1:${await freePort()}` }),
+  'has no connection left in the pool': () => ({ max: 1 }),
+})) {
+  test(`while Postgres ${fault}, calls that only wait behind another call do not report a busy key`, async (t) => {
+    const { provider, pool } = openProvider(t, pg.url, {}, await getPoolOptions())
+    const connection = await pool.connect().catch(() => undefined)
+    const connect = t.mock.method(pool, 'connect')
+    const key = uniqueKey()
+    const controller = new AbortController()
+    const first = provider.acquire(key, 5000, { wait: 60_000, signal: controller.signal }).catch(() => {})
+
+    try {
+      await waitFor(() => connect.mock.callCount() > 0)
+      const calls = Array.from({ length: 9 }, () => provider.tryAcquire(key, 5000, { wait: 1000 }))
+      for (const { reason } of await Promise.allSettled(calls)) assert.equal(reason?.code, 'ERR_QUORUM_UNAVAILABLE')
+    } finally {
+      controller.abort()
+      connection?.release()
+    }
+    await first
+  })
+}
 
 test('a call that Postgres does not answer in time is refused, and leaves no lock behind', async (t) => {
   const { provider, pool } = openProvider(t, pg.url, { answerTimeout: 200 })

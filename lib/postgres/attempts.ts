@@ -1,0 +1,72 @@
+// Only the call that has the local lock on a key asks Postgres for it (source.ts). If that call is failing, those behind it
+// must not report that the key is busy, since nobody may hold it. So this file remembers how the attempts for each key are
+// going, for as long as some call is waiting for that key.
+
+import { now } from '../runtime/clock'
+
+/** A call has only waited for a fault if Postgres was silent for this share of its wait. */
+const SILENT_SHARE = 0.9
+
+interface KeyAttempts {
+  callCount: number
+  /** Why the latest attempt has failed. Null if Postgres has answered it, whether or not with the lock. */
+  failure: Error | null
+  /** When the first attempt began that Postgres has not answered yet. */
+  unansweredSince: number | null
+}
+
+export type AttemptsById = Map<string, KeyAttempts>
+
+/** What one call knows and reports about the attempts for its keys. */
+export class CallAttempts {
+  readonly #attemptsById: AttemptsById
+  readonly #own: Map<string, KeyAttempts>
+  readonly #startedAt = now()
+
+  /**
+   * @param attemptsById shared by all calls of a provider
+   * @param ids the advisory locks of this call
+   */
+  constructor(attemptsById: AttemptsById, ids: readonly string[]) {
+    this.#attemptsById = attemptsById
+    this.#own = new Map(
+      ids.map((id) => [id, attemptsById.get(id) ?? { callCount: 0, failure: null, unansweredSince: null }]),
+    )
+
+    for (const [id, attempts] of this.#own) {
+      attempts.callCount += 1
+      attemptsById.set(id, attempts)
+    }
+  }
+
+  /** The call has got its lock or has failed. */
+  end(): void {
+    for (const [id, attempts] of this.#own) {
+      attempts.callCount -= 1
+      if (attempts.callCount === 0) this.#attemptsById.delete(id)
+    }
+  }
+
+  onAttemptBegun(): void {
+    for (const attempts of this.#own.values()) attempts.unansweredSince ??= now()
+  }
+
+  /** @param failure null if Postgres has answered */
+  onAttemptEnded(failure: Error | null): void {
+    for (const attempts of this.#own.values()) Object.assign(attempts, { failure, unansweredSince: null })
+  }
+
+  /** Returns the fault that holds up the calls ahead of this one, or null if they have met none. */
+  findFault(hasWaited: boolean): Error | null {
+    const keys = [...this.#own.values()]
+    const failure = keys.find(({ failure }) => failure !== null)?.failure
+    if (failure) return failure
+
+    const waitedMs = now() - this.#startedAt
+    const isSilent = ({ unansweredSince }: KeyAttempts) =>
+      unansweredSince !== null && now() - unansweredSince > SILENT_SHARE * waitedMs
+    if (!hasWaited || !keys.some(isSilent)) return null
+
+    return Object.assign(new Error(`no answer within ${Math.round(waitedMs)} ms`), { code: 'TIMEOUT' })
+  }
+}
