@@ -55,6 +55,7 @@ export const REASONS_BY_CODE: Record<LossCode, LostReason> = {
 interface ClientView {
   readonly settings: Settings
   readonly names: readonly string[]
+  stats(): Stats
   findSlot(key: LockKey, id?: string, shared?: boolean): number | undefined
 }
 
@@ -106,7 +107,9 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
   if (kind === RecordKind.Unavailable) {
     const error = unavailableError(key, failure, names.length, native.quorum)
     const isClusterDown = countVotes(votes, 'faulted', 'CLUSTERDOWN') > 0 && countLiveNodes(votes) >= native.quorum
-    return detail.connecting || isClusterDown ? markUnprovenOutage(error) : error
+    // Nodes that still grant locks have only denied this call's key, which other processes may be allowed.
+    const isKeyDenied = countVotes(votes, 'faulted', 'NOPERM') > 0 && client.stats().hasQuorum
+    return detail.connecting || isClusterDown || isKeyDenied ? markUnprovenOutage(error) : error
   }
 
   const behind = detail.blocker

@@ -245,7 +245,7 @@ export function markUnprovenOutage(error: QuorumUnavailableError): QuorumUnavail
   return Object.defineProperty(error, UNPROVEN_OUTAGE, { value: true })
 }
 
-/** Whether the nodes have failed, as opposed to not having been reached yet. */
+/** Whether the nodes have failed, as opposed to not having been reached yet, or denying only this call's key. */
 export function isOutage(error: unknown): error is QuorumUnavailableError {
   return error instanceof QuorumUnavailableError && !hasMark(error, UNPROVEN_OUTAGE)
 }

@@ -1,8 +1,8 @@
 // Decides whether the calls for the keys of one partition are worth sending to the primary of a `FallbackLock`.
 //
-// Normally the breaker is closed, and calls go to the primary. Once one of them fails because of an outage, it opens
-// and calls go straight to the fallback, except that one call per second probes the primary first. As soon as a quorum
-// votes, whether for or against that call, the primary is in charge again.
+// The engine's view of the nodes decides: while it has a quorum, the breaker is closed, and every call goes to the primary.
+// It opens once a call has failed for lack of that quorum. Calls then go straight to the fallback, except that one call per
+// second probes the primary first, because some faults only a real request shows to have ended.
 
 import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { getFault } from '../errors/faults'
@@ -40,22 +40,26 @@ export class CircuitBreaker {
     this.handleNodeChange()
   }
 
+  /** Whether calls go straight to the fallback. A quarantine ends without any event, so this looks at the nodes anew. */
   get isOpen(): boolean {
+    this.#closeIfRecovered()
     return this.#outageError !== null
   }
 
   /** Gets the lock from the primary, or rejects with the error of an outage if the call should fall back. */
   acquire(request: LockRequest): Promise<Lease> {
+    this.#closeIfRecovered()
     return this.#outageError === null ? this.#waitForPrimary(request) : this.#probePrimary(request, this.#outageError)
   }
 
+  /** Has no effect if the outage has concerned only one call, such as one whose TTL is too long for quarantined nodes. */
   open(outageError: QuorumUnavailableError): void {
     this.#outageError = outageError
+    this.#closeIfRecovered()
   }
 
-  /** Closes the breaker without a probe, for which a partition whose keys are rarely used could wait indefinitely. */
-  closeIfRecovered(): void {
-    if (this.isOpen && this.#partition.stats().hasQuorum) this.#outageError = null
+  #closeIfRecovered(): void {
+    if (this.#outageError !== null && this.#partition.stats().hasQuorum) this.#outageError = null
   }
 
   #close(): void {
@@ -65,9 +69,15 @@ export class CircuitBreaker {
 
   /** Asks the primary even if the breaker is open. */
   async askPrimary(request: LockRequest): Promise<Lease> {
-    const lease = await this.#primary.acquire(request)
-    this.#close()
-    return lease
+    try {
+      const lease = await this.#primary.acquire(request)
+      this.#close()
+      return lease
+    } catch (error) {
+      // A refusal is a vote too, and may be all that a process with one busy key ever gets.
+      if (isContention(error) && !this.isOpen) this.#onVote()
+      throw error
+    }
   }
 
   /** Waits for the primary until the call's wait ends, or until an outage has lasted for `TIMING.fallbackAfter`. */
@@ -86,7 +96,7 @@ export class CircuitBreaker {
    */
   async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
     const now = this.#settings.clock.now()
-    if (now < this.#nextProbeAt && !this.#mayDependOnTtl(outageError)) throw outageError
+    if (now < this.#nextProbeAt) throw outageError
     this.#nextProbeAt = now + TIMING.probeInterval
 
     try {
@@ -108,18 +118,11 @@ export class CircuitBreaker {
   }
 
   /**
-   * Quarantined nodes grant locks with a short TTL before those with a long one. Other processes get such locks from
-   * the nodes, so one call's long TTL must not send the other calls to the fallback.
-   */
-  #mayDependOnTtl({ retryAfter }: QuorumUnavailableError): boolean {
-    return retryAfter !== undefined && this.#partition.stats().hasQuorum
-  }
-
-  /**
    * A call that is waiting for a holder would notice an outage late. So this watches the nodes, and sends such calls to
    * the fallback once the quorum has been missing for `TIMING.fallbackAfter`.
    */
   handleNodeChange(): void {
+    this.#closeIfRecovered()
     this.#nextProbeAt = 0
     if (this.#outage.signal.aborted) this.#outage = new AbortController()
 

@@ -27,7 +27,7 @@ export type Fallback = 'local' | (BaseLockProvider & { hasFallback?: never })
  * docs/operations/fallbacks.md.
  *
  * It has all the methods of a {@link Redlock}. A call falls back after one second without a quorum, or when its `wait`
- * ends if that is earlier. Later calls then go to the fallback at once, until a quorum votes again. For calls that must
+ * ends if that is earlier. Later calls then go to the fallback at once, until there is a quorum again. For calls that must
  * never fall back, use the Redlock itself.
  *
  * A FallbackLock is not `instanceof Redlock`, and it cannot be the first argument of another FallbackLock.

@@ -4,8 +4,8 @@
 // that shard's keys to the fallback.
 //
 // Only a `QuorumUnavailableError` that proves an outage leads to the fallback. A call that the nodes have refused stays
-// refused, and so does one whose wait ends before the first connections are made, because other processes may well be
-// holding locks on these nodes.
+// refused. So does one whose key an ACL denies, or whose wait ends before the first connections are made, because other
+// processes may well be holding that lock on these nodes.
 
 import type { BaseLockProvider } from '../calls/base-lock-provider'
 import type { RedisSource } from '../engine/redis-source'
@@ -30,7 +30,7 @@ export class FallbackSource implements LockSource {
   readonly #emitter: Emitter
 
   readonly #breakers = new Map<Partition, CircuitBreaker>()
-  /** Whether any breaker is open. */
+  /** Whether a call has fallen back, and no quorum has voted since or some breaker is still open. */
   #isDegraded = false
   /** How many calls are waiting for the fallback. */
   #waitingCount = 0
@@ -140,11 +140,7 @@ export class FallbackSource implements LockSource {
 
   /** Ends the degraded state once a quorum has voted, unless other partitions are still out. */
   #handleVote(): void {
-    if (!this.#isDegraded) return
-
-    const breakers = [...this.#breakers.values()]
-    for (const breaker of breakers) breaker.closeIfRecovered()
-    if (!breakers.some(({ isOpen }) => isOpen)) this.#setDegraded(undefined)
+    if (this.#isDegraded && ![...this.#breakers.values()].some(({ isOpen }) => isOpen)) this.#setDegraded(undefined)
   }
 
   /** Enters or leaves the degraded state, and emits `degraded` if that is a change. */

@@ -23,6 +23,28 @@ test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time
   assert.equal(redlock.stats().degraded, false)
 })
 
+test('after an outage, all calls that arrive together ask the nodes, and the next outage begins with a new second of grace', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  const fallsBack = (key, wait) => redlock.withLock(key, 5000, ({ degraded }) => degraded, { wait })
+  const liveThroughOutage = async () => {
+    await nodes.failNodes(3)
+    assert.equal(await fallsBack('key', 0), true)
+    await nodes.failNodes(0)
+    await nodes.advance(60_000)
+  }
+
+  await liveThroughOutage()
+  const together = await Promise.all(Array.from({ length: 10 }, (_, index) => fallsBack(`key:${index}`, 0)))
+  assert.deepEqual(together, Array(10).fill(false))
+
+  await liveThroughOutage()
+  await nodes.failNodes(3)
+  const duringBlip = Promise.all([fallsBack('one', 5000), fallsBack('other', 5000)])
+  await nodes.advance(100)
+  await nodes.failNodes(0)
+  assert.deepEqual(await duringBlip, [false, false])
+})
+
 test("the 'local' fallback excludes TestRedlock instances from each other only if they share their nodes", async (t) => {
   const { nodes, redlock: one } = openWithFallback(t, 'local')
   const { redlock: other } = openWithFallback(t, 'local', { with: nodes })
