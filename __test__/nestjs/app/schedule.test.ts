@@ -93,8 +93,8 @@ test("each replica publishes one diagnostics message for a tick, under the job's
   await waitFor(() => released.length > 0)
   ;(await addReplica()).fire()
   await waitFor(() => acquired.length > 1)
-  assert.deepEqual(acquired, ['job:report acquired', 'job:report skipped'])
-  assert.deepEqual(released, ['job:report released'])
+  assert.deepEqual(acquired, ['lock:job:report acquired', 'lock:job:report skipped'])
+  assert.deepEqual(released, ['lock:job:report released'])
 })
 
 test('while Redis is unreachable, a tick fails, or runs under the lock of a fallback, with one diagnostics message', async (t) => {
@@ -105,7 +105,7 @@ test('while Redis is unreachable, a tick fails, or runs under the lock of a fall
   strict.fire()
   await waitFor(() => strict.getErrors().length > 0)
   assert.match(strict.getErrors().join(), /QuorumUnavailableError/)
-  assert.deepEqual(acquired.splice(0), ['job:report unavailable'])
+  assert.deepEqual(acquired.splice(0), ['lock:job:report unavailable'])
 
   const { state, addReplica } = createReplicas(t, { ...options, fallback: 'local' }, { ttl: 60_000 })
   const lenient = await addReplica()
@@ -113,7 +113,7 @@ test('while Redis is unreachable, a tick fails, or runs under the lock of a fall
     lenient.fire()
     await waitFor(() => acquired.length === count)
   }
-  assert.deepEqual([state.runs, acquired], [1, ['job:report acquired', 'job:report skipped']])
+  assert.deepEqual([state.runs, acquired], [1, ['lock:job:report acquired', 'lock:job:report skipped']])
 })
 
 test('a job locks with the instance that redlockName selects', async (t) => {
@@ -139,7 +139,7 @@ test('a job runs with a mock that has only tryWithLock()', async (t) => {
 
   app.get(SchedulerRegistry).getCronJob('report').fireOnTick()
   await waitFor(() => keys.length === 2)
-  assert.deepEqual(keys, ['job:report', 'ran'])
+  assert.deepEqual(keys, ['lock:job:report', 'ran'])
 })
 
 test('a job runs in each of two applications that use the same mock, one after the other', async (t) => {

@@ -314,7 +314,7 @@ test('a long run keeps its lock, and the ticks that are due meanwhile are skippe
   await pass(20 * MINUTE)
   finished.resolve()
   await settled()
-  assert.deepEqual([runs, locks], [['12:20:00'], [['job:job', true]]])
+  assert.deepEqual([runs, locks], [['12:20:00'], [['lock:job:job', true]]])
   assert.match(
     getProblems().join('\n'),
     /^.* a tick of Job\.run was skipped, because another run still holds its lock$/,

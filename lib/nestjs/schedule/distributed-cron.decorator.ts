@@ -28,7 +28,7 @@ export type DistributedCronOptions = schedule.CronOptions & JobOptions
 export interface JobOptions {
   /**
    * Identifies the job among all processes that share your Redis and `keyPrefix`, and in the `SchedulerRegistry`. A run
-   * holds the lock `job:NAME`.
+   * holds the lock `lock:job:NAME`.
    */
   name: string
 
@@ -88,9 +88,9 @@ export function DistributedCron(
 
   const { ttl, maxHold = DEFAULT_MAX_HOLD_MS, redlockName = DEFAULT_NAME, ...cronOptions } = options
   const { name } = cronOptions
-  const key = `job:${name}`
+  const key = `lock:job:${name}`
   validateKey(name, `name of ${DECORATOR}`)
-  validateKey(key, `name of ${DECORATOR}, with "job:" before it,`)
+  validateKey(key, `name of ${DECORATOR}, with "lock:job:" before it,`)
   if (ttl !== undefined) validateInteger('ttl', ttl, MIN_TTL_MS, MAX_TTL_MS)
   validateCallOptions({ maxHold }, ['maxHold'])
   validateInstanceName(redlockName, 'redlockName')

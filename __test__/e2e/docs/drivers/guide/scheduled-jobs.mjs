@@ -21,7 +21,7 @@ export default {
     const lines = []
     for (const app of apps) recordLog(app.get(DigestService), lines)
     const outcomes = []
-    const record = ({ key, outcome }) => key === 'job:digest' && outcomes.push(outcome)
+    const record = ({ key, outcome }) => key === 'lock:job:digest' && outcomes.push(outcome)
     subscribe('quorlock:acquire', record)
 
     for (const job of jobs) job.fireOnTick()
