@@ -13,6 +13,7 @@ import {
   validateObject,
   validateTtl,
 } from '../errors/validate'
+import { countVotes } from '../errors/votes'
 import { LockHandle } from '../lock/handle'
 import { isInterrupted } from '../lock/signal'
 import type { LockCallback } from '../lock/source'
@@ -110,7 +111,7 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
       const options = { wait: isFirstAttempt ? 0 : Infinity, maxHold: Infinity, signal: stop }
       const request = parseRequest(settings, method, key, ttl, options, TERM_OPTIONS)
 
-      const hasResigned = await runWithLock(context, request, term)
+      const hasResigned = await runWithLock(context, { ...request, isLeadership: true }, term)
       if (hasResigned) return
     } catch (error) {
       if (isElected) throw error
@@ -118,7 +119,7 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
       if (!(error instanceof QuorumUnavailableError || isContention(error))) throw error
 
       if (!isFirstAttempt) await sleepUnlessAborted(clock, stop)
-      else if (isOutage(error))
+      else if (isOutage(error) || countVotes(error.votes, 'faulted', 'NOPERM') > 0)
         emitter.warn('LEADER', `this process cannot become the leader yet, and keeps trying: ${error.message}`)
     }
   }

@@ -173,7 +173,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    * for one key has a function of its own, which takes only numbers and the key.
    */
   #sendAcquire(kind: CallKind, request: LockRequest): number {
-    const { key, keys, ttl, retry, renew, guardedTtl, holdOptions } = request
+    const { key, keys, ttl, retry, renew, guardedTtl, isLeadership, holdOptions } = request
     const { holdForTtl, shared, limit, maxHold, ticket } = holdOptions
     const overtime = request.method === 'tryWithLock' ? getOvertime(request, this.settings) : undefined
     const flags =
@@ -193,6 +193,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       maxHold,
       overtime,
       guardedTtl,
+      isLeadership,
       ticket: ticket && toTicketConfig(ticket),
     } as binding.CallConfig
     return this.#nativeClient.acquireWith(keys ?? [key].flat(), ttl, flags, retry ?? this.settings.retry, config)

@@ -92,7 +92,7 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
     name: 'quorlock_oldest_lock_seconds',
     kind: 'Gauge',
     unit: 's',
-    help: 'Age of the oldest lock that is currently held, or 0 if there is none',
+    help: 'Age of the oldest lock that is currently held, except by a leader, or 0 if there is none',
     sample: ({ oldestHeldFor = 0 }) => [[{}, oldestHeldFor / MS_PER_SECOND]],
   },
   {

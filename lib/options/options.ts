@@ -111,6 +111,8 @@ export interface LockRequest extends CommonOptions {
   hasOwnWait: boolean
   /** Only for the claim of a tick: the TTL by which the restart guard judges it, which is that of its job. */
   guardedTtl?: number
+  /** Only for the term of a leader, which always has a `maxHold` too. */
+  isLeadership?: true
   holdOptions: HoldOptions
 }
 

@@ -170,7 +170,10 @@ export interface Stats {
    */
   otherNodes: boolean
 
-  /** How long the oldest of the held locks has been held, in milliseconds. It is absent if no lock is held. */
+  /**
+   * How long the oldest of the held locks has been held, in milliseconds. Leaders do not count, and it is absent if no
+   * other lock is held.
+   */
   oldestHeldFor?: number
 }
 

@@ -148,3 +148,19 @@ test('runAsLeader() rejects if its arguments are invalid or the instance is clos
   await redlock.close()
   await assert.rejects(redlock.runAsLeader('a', TTL, assert.fail), { code: 'ERR_REDLOCK_CLOSED' })
 })
+
+test("the age of the oldest lock leaves out a leader's, but not another lock without a maxHold", async (t) => {
+  const redlock = open(t)
+  const lead = (key) => redlock.runAsLeader(key, 60_000, ({ signal }) => once(signal, 'abort'))
+  const first = await redlock.acquire('handed over', 60_000)
+  lead('handed over')
+  lead('free')
+  await redlock.settled()
+  await first.release()
+  await redlock.advance(600_000)
+  assert.deepEqual([redlock.stats().held, redlock.stats().oldestHeldFor], [2, undefined])
+
+  await redlock.acquire('forgotten', 60_000, { renew: true, maxHold: Infinity })
+  await redlock.advance(1000)
+  assert.equal(redlock.stats().oldestHeldFor, 1000)
+})

@@ -42,6 +42,8 @@ pub struct AcquireParams {
     /// The TTL that young servers must have outlasted to grant the lock, if that is less than `ttl`. The claim of a daily
     /// job lasts for a day, but must be granted whenever the job's own lock would be.
     pub guarded_ttl: Option<Duration>,
+    /// The lock is a leader's, and so is meant to be held for as long as its process runs.
+    pub is_leadership: bool,
 }
 
 /// For how long a call that needs a verdict keeps trying after its `wait`. `acquire/overtime.rs` has the rules.
@@ -78,6 +80,7 @@ impl AcquireParams {
             ticket: None,
             overtime: None,
             guarded_ttl: None,
+            is_leadership: false,
         }
     }
 

@@ -73,6 +73,7 @@ pub(crate) struct LocalLease {
     pub(crate) queues: QueueHandle,
     /// The number of rounds that the holder needed.
     pub(crate) rounds: u32,
+    pub(crate) is_leadership: bool,
     pub(crate) renewal: Renewal,
 }
 
@@ -93,6 +94,7 @@ impl LocalLease {
             call_keys: acquisition.params.keys.clone(),
             queues: acquisition.queues.clone(),
             rounds: acquisition.rounds,
+            is_leadership: acquisition.params.is_leadership,
             renewal: Renewal::new(&acquisition.params, context.common),
         };
         lease.renewal.schedule(lease.quorum_lease.deadline(), context);
@@ -364,6 +366,7 @@ impl LocalLease {
         self.accept_deadline = context.now() + next.time_to_accept();
         self.accept_timeout = next.time_to_accept();
         self.rounds = next.rounds.max(1);
+        self.is_leadership = next.params.is_leadership;
         self.renewal = Renewal::new(&next.params, context.common);
 
         self.quorum_lease.hand_over(&context.common.redlock, next.params.ttl);
