@@ -42,7 +42,9 @@ type IndicatorSession = ReturnType<HealthIndicatorService['check']> & {
   degraded?: (details: Record<string, unknown>) => HealthIndicatorResult
 }
 
-const PROBE_KEY = 'quorlock-health'
+/** The documented ACL allows this key, which users cannot pass to a public method. */
+const PROBE_KEY = ':quorlock:health'
+const PUBLIC_PROBE_KEY = 'quorlock-health'
 
 const NO_TERMINUS_MESSAGE =
   'RedlockHealthIndicator needs TerminusModule among the imports of its module. If it is there, quorlock may have loaded ' +
@@ -116,7 +118,7 @@ export class RedlockHealthIndicator {
     try {
       // A node replies in order, so its state reflects the probe by the time that the inspection ends.
       nodeControl?.probeWrites()
-      const inspections = await (nodeControl?.inspectEverywhere(PROBE_KEY) ?? instance.inspectLock(PROBE_KEY))
+      const inspections = await (nodeControl?.inspectEverywhere(PROBE_KEY) ?? instance.inspectLock(PUBLIC_PROBE_KEY))
       nodes = getHealthByNode(inspections, instance.stats())
     } catch (error) {
       // This usually means that the instance is closing.
