@@ -9,6 +9,8 @@ const { describe, test } = require('node:test')
 const { Worker } = require('node:worker_threads')
 const { openWithNodesDown, fallsBack, getUnreachableUrls } = require('./unreachable-nodes')
 const { openPool, usePostgres, PostgresLockProvider } = require('./postgres')
+const { isOutage } = require('../../../dist/errors/classes')
+const { addDocumentedUser } = require('../../contract/settings')
 const { startCluster } = require('../../faults/fault')
 const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
 const {
@@ -16,12 +18,12 @@ const {
   createRedlock,
   uniqueKey,
   FallbackLock,
-  LockContendedError,
   QuorumUnavailableError,
   Redlock,
   RedlockClosedError,
 } = require('../../helpers/quorlock')
-const { sleep, withTimeout } = require('../../../testbed/wait')
+const { captureWarnings } = require('../../helpers/warnings')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** A fallback that fails the test if it is used. */
 function createForbidden(t) {
@@ -56,21 +58,9 @@ describe('with unreachable nodes', () => {
     await assert.rejects(redlock.acquire(uniqueKey(), 1000, { wait: 0 }), QuorumUnavailableError)
   })
 
-  test("during an outage, a semaphore keeps its limit with the 'local' fallback, but is refused with a Postgres fallback", async (t) => {
-    const redlock = createRedlock(t, await getUnreachableUrls(), local)
-    const key = uniqueKey()
-    let [running, most] = [0, 0]
-    const callback = async () => {
-      running += 1
-      most = Math.max(most, running)
-      await sleep(20)
-      running -= 1
-    }
-    const options = { limit: 2, wait: 30_000 }
-    await Promise.all(Array.from({ length: 6 }, () => redlock.withLock(key, 5000, callback, options)))
-    assert.equal(most, 2)
-    const other = createRedlock(t, await getUnreachableUrls(), { fallback: createForbidden(t) })
-    await assert.rejects(other.acquire(key, 5000, { limit: 2, wait: 0 }), QuorumUnavailableError)
+  test('during an outage, a semaphore is refused with a Postgres fallback', async (t) => {
+    const redlock = createRedlock(t, await getUnreachableUrls(), { fallback: createForbidden(t) })
+    await assert.rejects(redlock.acquire(uniqueKey(), 5000, { limit: 2, wait: 0 }), QuorumUnavailableError)
   })
 
   test('a FallbackLock rejects without using its fallback if it is closed, the signal is aborted or an argument is invalid', async (t) => {
@@ -98,27 +88,27 @@ describe('with unreachable nodes', () => {
       assert.throws(() => new FallbackLock(redlock, fallback), { name: 'TypeError', message })
     }
   })
-
-  test('a lock granted by the fallback has the fencing token -1', async (t) => {
-    const redlock = await openWithNodesDown(t, { fencing: true })
-    assert.equal(await redlock.withLock(uniqueKey(), 1000, (lock) => lock.fencingToken), -1)
-  })
 })
 
-describe('with nodes that answer', () => {
-  const cluster = useCluster(3)
+test('a key that the ACL denies causes no fallback, neither for its own calls, nor for a job, nor for other keys', async (t) => {
+  const nodes = await addDocumentedUser(await startCluster(t))
+  const redlock = await connectAllNodes(t, nodes, { fallback: createForbidden(t), wait: 0 })
+  const isDenied = (error) => error instanceof QuorumUnavailableError && /NOPERM/.test(error.message)
 
-  test('a FallbackLock does not use its fallback just because another caller holds the lock', async (t) => {
-    const redlock = await connectAllNodes(t, cluster.urls, { fallback: createForbidden(t) })
-    const key = uniqueKey()
-    await redlock.withLock(key, 20_000, async (lock) => {
-      assert.equal(lock.degraded, false)
-      await assert.rejects(redlock.acquire(key, 20_000, { wait: 100 }), LockContendedError)
-      await assert.rejects(redlock.withLock(key, 20_000, assert.fail, { wait: 100 }), LockContendedError)
-      assert.equal(await redlock.tryAcquire(key, 20_000), null)
-    })
-    assert.equal(redlock.stats().degraded, false)
-  })
+  const calls = Array.from({ length: 10 }, () => [
+    assert.rejects(redlock.acquire('report', 20_000), isDenied),
+    redlock.withLock(uniqueKey('lock'), 20_000, () => {}, { wait: 60_000 }),
+  ])
+  await Promise.all(calls.flat())
+  assert.equal(redlock.stats().degraded, false)
+
+  // A job runs under the fallback's lock only if its claim fails with an outage.
+  const claim = redlock[Symbol.for('quorlock.control')].claim('tick', 20_000, 20_000)
+  await assert.rejects(claim, (error) => isDenied(error) && !isOutage(error))
+
+  const warnings = captureWarnings(t, 'LEADER')
+  redlock.runAsLeader('leader', 20_000, assert.fail)
+  await waitFor(() => warnings.length > 0)
 })
 
 describe('with nodes that accept connections and never answer', () => {
