@@ -1,6 +1,6 @@
 // Only the call that has the local lock on a key asks Postgres for it (source.ts). If that call is failing, those behind it
 // must not report that the key is busy, since nobody may hold it. So this file remembers how the attempts for each key are
-// going, for as long as some call is waiting for that key.
+// going, for as long as some call is waiting for that key or holds it.
 
 import { now } from '../runtime/clock'
 
@@ -9,6 +9,8 @@ const SILENT_SHARE = 0.9
 
 interface KeyAttempts {
   callCount: number
+  /** How many of these calls hold the key. */
+  holderCount: number
   /** Why the latest attempt has failed. Null if Postgres has answered it, whether or not with the lock. */
   failure: Error | null
   /** When the first attempt began that Postgres has not answered yet. */
@@ -22,6 +24,7 @@ export class CallAttempts {
   readonly #attemptsById: AttemptsById
   readonly #own: Map<string, KeyAttempts>
   readonly #startedAt = now()
+  #isHolder = false
 
   /**
    * @param attemptsById shared by all calls of a provider
@@ -30,7 +33,10 @@ export class CallAttempts {
   constructor(attemptsById: AttemptsById, ids: readonly string[]) {
     this.#attemptsById = attemptsById
     this.#own = new Map(
-      ids.map((id) => [id, attemptsById.get(id) ?? { callCount: 0, failure: null, unansweredSince: null }]),
+      ids.map((id) => [
+        id,
+        attemptsById.get(id) ?? { callCount: 0, holderCount: 0, failure: null, unansweredSince: null },
+      ]),
     )
 
     for (const [id, attempts] of this.#own) {
@@ -39,9 +45,17 @@ export class CallAttempts {
     }
   }
 
-  /** The call has got its lock or has failed. */
+  onGranted(): void {
+    this.#isHolder = true
+    for (const attempts of this.#own.values()) attempts.holderCount += 1
+  }
+
+  /** The call has failed, or its lock has ended. What went wrong while it held the key has not held anybody up. */
   end(): void {
+    if (this.#isHolder) this.onAttemptEnded(null)
+
     for (const [id, attempts] of this.#own) {
+      attempts.holderCount -= Number(this.#isHolder)
       attempts.callCount -= 1
       if (attempts.callCount === 0) this.#attemptsById.delete(id)
     }
@@ -56,9 +70,11 @@ export class CallAttempts {
     for (const attempts of this.#own.values()) Object.assign(attempts, { failure, unansweredSince: null })
   }
 
-  /** Returns the fault that holds up the calls ahead of this one, or null if they have met none. */
+  /** Returns the fault that holds up the calls ahead of this one, or null if they have met none or hold a key. */
   findFault(hasWaited: boolean): Error | null {
     const keys = [...this.#own.values()]
+    if (keys.some(({ holderCount }) => holderCount > 0)) return null
+
     const failure = keys.find(({ failure }) => failure !== null)?.failure
     if (failure) return failure
 

@@ -8,6 +8,7 @@ import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
 import type { LockRequest } from '../options/options'
 import { now, systemClock } from '../runtime/clock'
 import type * as api from '../types'
+import type { CallAttempts } from './attempts'
 import type { Transaction } from './transaction'
 
 /** What a call has acquired by the time its lock is granted. */
@@ -16,6 +17,7 @@ interface LeaseParts {
   readonly attempts: number
   readonly ttlLock: api.Lock
   readonly localLock: api.Lock
+  readonly callAttempts: CallAttempts
 }
 
 export const LOSS_MESSAGES: LossMessages = {
@@ -44,6 +46,7 @@ export class PostgresLease extends Lease {
   readonly #transaction: Transaction
   readonly #ttlLock: api.Lock
   readonly #localLock: api.Lock
+  readonly #callAttempts: CallAttempts
   /** When the first TTL ends. With `holdForTtl`, the lock is kept until then. */
   readonly #keepUntil: number
   #endPromise: Promise<'released' | 'unknown'> | null = null
@@ -51,11 +54,13 @@ export class PostgresLease extends Lease {
   /** Whether the holder is done, and the lock only stays taken because of `holdForTtl`. */
   #isHeldForTtl = false
 
-  constructor(issuer: LeaseIssuer, request: LockRequest, { transaction, attempts, ttlLock, localLock }: LeaseParts) {
+  constructor(issuer: LeaseIssuer, request: LockRequest, parts: LeaseParts) {
+    const { transaction, attempts, ttlLock, localLock, callAttempts } = parts
     super(issuer, request, request.ttl, attempts)
     this.#transaction = transaction
     this.#ttlLock = ttlLock
     this.#localLock = localLock
+    this.#callAttempts = callAttempts
     this.#keepUntil = now() + request.ttl
 
     ttlLock.signal.addEventListener('abort', () => this.poll(), { once: true })
@@ -128,7 +133,10 @@ export class PostgresLease extends Lease {
         () => 'released' as const,
         () => 'unknown' as const,
       )
-      .finally(() => Promise.all([this.#ttlLock.release(), this.#localLock.release()]))
+      .finally(() => {
+        this.#callAttempts.end()
+        return Promise.all([this.#ttlLock.release(), this.#localLock.release()])
+      })
     return this.#endPromise
   }
 }

@@ -103,7 +103,10 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
     return this.#pending.run(request, (progress) => {
       const callAttempts = new CallAttempts(this.#attemptsById, request.advisoryLocks.ids)
-      return this.#acquireInSteps(request, progress, callAttempts).finally(() => callAttempts.end())
+      return this.#acquireInSteps(request, progress, callAttempts).catch((error) => {
+        callAttempts.end()
+        throw error
+      })
     })
   }
 
@@ -117,7 +120,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     try {
       granted = await this.#pollPostgres(request, deadline, progress, callAttempts)
       const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: holdOptions.maxHold })
-      const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock })
+      callAttempts.onGranted()
+      const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock, callAttempts })
 
       // If the call was aborted just as the lock was granted, nobody will receive the lock.
       if (signal.aborted) await lease.release()

@@ -181,6 +181,22 @@ for (const [fault, getPoolOptions] of Object.entries({
   })
 }
 
+test('a key that this process holds is busy, even if the latest attempt for it has failed', async (t) => {
+  const { provider, pool } = openProvider(t, pg.url)
+  const key = uniqueKey()
+  const reader = await provider.acquire(key, 60_000, { shared: true })
+
+  t.mock.method(pool, 'connect', (done) => done(new Error('the pool is exhausted')), { times: 1 })
+  const secondReader = provider.acquire(key, 5000, { shared: true, wait: 0 })
+  const writer = provider.acquire(key, 5000, { wait: 60_000 })
+  await assert.rejects(secondReader, { code: 'ERR_QUORUM_UNAVAILABLE' })
+
+  const outcome = await provider.tryAcquire(key, 5000).catch((error) => error)
+  await reader.release()
+  await (await writer).release()
+  assert.equal(outcome, null)
+})
+
 test('a call that Postgres does not answer in time is refused, and leaves no lock behind', async (t) => {
   const { provider, pool } = openProvider(t, pg.url, { answerTimeout: 200 })
   await warmUp(pool)
