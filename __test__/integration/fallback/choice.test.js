@@ -90,6 +90,15 @@ describe('with unreachable nodes', () => {
   })
 })
 
+test('a command that the ACL denies to one kind of lock causes no fallback, because the nodes still grant other kinds', async (t) => {
+  const cluster = await startCluster(t)
+  const redlock = await connectAllNodes(t, cluster.urls, { fallback: createForbidden(t), wait: 0 })
+  await cluster.all('ACL', 'SETUSER', 'default', '-time')
+
+  await assert.rejects(redlock.acquire(uniqueKey(), 20_000, { shared: true, wait: 1000 }), /NOPERM/)
+  assert.equal(redlock.stats().hasQuorum, true)
+})
+
 test('a key that the ACL denies causes no fallback, neither for its own calls, nor for a job, nor for other keys', async (t) => {
   const nodes = await addDocumentedUser(await startCluster(t))
   const redlock = await connectAllNodes(t, nodes, { fallback: createForbidden(t), wait: 0 })

@@ -33,11 +33,13 @@ impl Engine {
         let Some(vote) = envelope.reply.vote() else { return };
         let request_id = envelope.request_id;
         let sender = SlotId { slot: request_id.slot, generation: request_id.generation };
+        // An ACL may deny a command that only some kinds of lock need.
+        let is_command_denied = vote.error.as_ref().is_some_and(|error| error.kind == NodeErrorKind::NoPerm);
 
         match request_id.kind {
             RequestKind::WriteProbe => return self.on_probe_reply(platform, node, vote),
             // An intent lock, whose slot is empty, also uses this sequence number to extend its keys.
-            RequestKind::Lock { seq: ACQUIRE_SEQ } if self.slots.get(sender).is_some() => {
+            RequestKind::Lock { seq: ACQUIRE_SEQ } if self.slots.get(sender).is_some() && !is_command_denied => {
                 self.note_acquire_vote(platform, node, vote);
             }
             RequestKind::Lock { .. } | RequestKind::SyncMembership => {}
