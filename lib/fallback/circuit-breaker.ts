@@ -1,8 +1,9 @@
 // Decides whether the calls for the keys of one partition are worth sending to the primary of a `FallbackLock`.
 //
-// The engine's view of the nodes decides: while it has a quorum, the breaker is closed, and every call goes to the primary.
-// It opens once a call has failed for lack of that quorum. Calls then go straight to the fallback, except that one call per
-// second probes the primary first, because some faults only a real request shows to have ended.
+// The breaker opens once a call has failed for lack of a quorum. Calls then go straight to the fallback for as long as the
+// engine has none, except that one call per second probes the primary first, because some faults only a real request shows
+// to have ended. Once the engine has a quorum again, every call probes, and the first vote closes the breaker. The engine's
+// word alone does not close it, because nodes that always reply too late seem to recover with each reply.
 
 import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { getFault } from '../errors/faults'
@@ -28,8 +29,8 @@ export class CircuitBreaker {
   #isWatchingCluster = false
   /** Why the breaker is open. Null while the primary grants the locks. */
   #outageError: QuorumUnavailableError | null = null
-  /** While the breaker is open, the earliest time at which a call may probe the primary. */
-  #nextProbeAt = 0
+  /** When the breaker opened, or a call last probed the primary. */
+  #probedAt = 0
 
   /** @param onVote called whenever a quorum has voted, which closes the breaker */
   constructor(primary: LockSource, partition: Partition, settings: Settings, onVote: () => void) {
@@ -41,25 +42,26 @@ export class CircuitBreaker {
   }
 
   /** Whether calls go straight to the fallback. A quarantine ends without any event, so this looks at the nodes anew. */
-  get isOpen(): boolean {
-    this.#closeIfRecovered()
-    return this.#outageError !== null
+  get skipsPrimary(): boolean {
+    return this.#outageError !== null && !this.#partition.stats().hasQuorum
   }
 
   /** Gets the lock from the primary, or rejects with the error of an outage if the call should fall back. */
   acquire(request: LockRequest): Promise<Lease> {
-    this.#closeIfRecovered()
-    return this.#outageError === null ? this.#waitForPrimary(request) : this.#probePrimary(request, this.#outageError)
+    if (this.#outageError === null) return this.#waitForPrimary(request)
+
+    const sinceProbeMs = this.#settings.clock.now() - this.#probedAt
+    if (sinceProbeMs < TIMING.probeInterval && this.skipsPrimary) return Promise.reject(this.#outageError)
+    if (sinceProbeMs < TIMING.outageMemory) return this.#probePrimary(request, this.#outageError)
+
+    // The nodes may have been back since, and a new outage may be brief. If the old one lasts, `#outage` ends the wait.
+    this.#outageError = null
+    return this.#waitForPrimary(request)
   }
 
-  /** Has no effect if the outage has concerned only one call, such as one whose TTL is too long for quarantined nodes. */
   open(outageError: QuorumUnavailableError): void {
+    if (this.#outageError === null) this.#probedAt = this.#settings.clock.now()
     this.#outageError = outageError
-    this.#closeIfRecovered()
-  }
-
-  #closeIfRecovered(): void {
-    if (this.#outageError !== null && this.#partition.stats().hasQuorum) this.#outageError = null
   }
 
   #close(): void {
@@ -75,7 +77,7 @@ export class CircuitBreaker {
       return lease
     } catch (error) {
       // A refusal is a vote too, and may be all that a process with one busy key ever gets.
-      if (isContention(error) && !this.isOpen) this.#onVote()
+      if (isContention(error) && !this.skipsPrimary) this.#onVote()
       throw error
     }
   }
@@ -91,13 +93,11 @@ export class CircuitBreaker {
   }
 
   /**
-   * While the breaker is open, lets one call per interval make a single attempt on the primary. Rejects with
-   * `outageError`, which sends the call to the fallback, if no probe is due or the probe shows no quorum.
+   * Makes a single attempt on the primary. Rejects with an outage, which sends the call to the fallback, if neither that
+   * attempt nor the engine shows a quorum.
    */
   async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
-    const now = this.#settings.clock.now()
-    if (now < this.#nextProbeAt) throw outageError
-    this.#nextProbeAt = now + TIMING.probeInterval
+    this.#probedAt = this.#settings.clock.now()
 
     try {
       return await this.askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
@@ -107,9 +107,8 @@ export class CircuitBreaker {
       // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
       // but it is reason enough for `tryWithLock` to skip the work.
       const isSkipped = request.method === 'tryWithLock' && isContention(error)
-      if (countLiveNodes(error.votes) < this.#settings.native.quorum && !isSkipped) throw outageError
-
-      this.#close()
+      if (isSkipped || countLiveNodes(error.votes) >= this.#settings.native.quorum) this.#close()
+      if (this.skipsPrimary) throw outageError
       if (isSkipped && !request.hasOwnWait) throw error
     }
 
@@ -122,8 +121,6 @@ export class CircuitBreaker {
    * the fallback once the quorum has been missing for `TIMING.fallbackAfter`.
    */
   handleNodeChange(): void {
-    this.#closeIfRecovered()
-    this.#nextProbeAt = 0
     if (this.#outage.signal.aborted) this.#outage = new AbortController()
 
     if (this.#detectOutage() === null) {

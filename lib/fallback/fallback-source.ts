@@ -30,7 +30,7 @@ export class FallbackSource implements LockSource {
   readonly #emitter: Emitter
 
   readonly #breakers = new Map<Partition, CircuitBreaker>()
-  /** Whether a call has fallen back, and no quorum has voted since or some breaker is still open. */
+  /** Whether a call has fallen back, and no quorum has voted since or some partition is still out. */
   #isDegraded = false
   /** How many calls are waiting for the fallback. */
   #waitingCount = 0
@@ -140,7 +140,8 @@ export class FallbackSource implements LockSource {
 
   /** Ends the degraded state once a quorum has voted, unless other partitions are still out. */
   #handleVote(): void {
-    if (this.#isDegraded && ![...this.#breakers.values()].some(({ isOpen }) => isOpen)) this.#setDegraded(undefined)
+    if (this.#isDegraded && ![...this.#breakers.values()].some(({ skipsPrimary }) => skipsPrimary))
+      this.#setDegraded(undefined)
   }
 
   /** Enters or leaves the degraded state, and emits `degraded` if that is a change. */

@@ -178,6 +178,9 @@ export const TIMING = {
 
   /** While a `FallbackLock` is degraded, one call in each such interval probes the nodes. */
   probeInterval: 1000,
+
+  /** A `FallbackLock` that has had no call for this long forgets why it fell back. */
+  outageMemory: 30_000,
 }
 
 /** A `tryWithLock` whose outcome is inconclusive keeps retrying for at least this long. */

@@ -7,7 +7,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { recordDegradedEvents, fallsBack } = require('./unreachable-nodes')
-const { useCluster } = require('../../../testbed/cluster')
+const { getUrls, startProxies, useCluster } = require('../../../testbed/cluster')
 const {
   connectAllNodes,
   overrideTiming,
@@ -133,4 +133,15 @@ test('a call that probes the recovered nodes tries again if the event loop is bl
   blockEventLoop(220)
 
   assert.equal(await call, 'done')
+})
+
+test('nodes whose replies are always too late seem to recover again and again, but calls do not wait for them anew', async (t) => {
+  overrideTiming(t, { fallbackAfter: 600_000 })
+  const proxies = await startProxies(t, cluster)
+  const redlock = await connectAllNodes(t, getUrls(proxies), { fallback: 'local', nodeTimeout: 250 })
+  for (const proxy of proxies) proxy.toClient.delay(600)
+  await waitFor(() => fallsBack(redlock, { wait: 0 }).catch(() => false))
+
+  await waitFor(() => redlock.stats().hasQuorum)
+  await withTimeout(20_000, fallsBack(redlock, { wait: 600_000 }), 'the switch to the fallback')
 })
