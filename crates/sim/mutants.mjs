@@ -341,7 +341,7 @@ export const mutants = {
   ],
   NewUnderAnyPrefix: [
     'A server that was found to be new under one key prefix is not judged again for another.',
-    ['context.rs', 'self.redlock.nodes.on_new_prefix(self.redlock.now);', ''],
+    ['context/mod.rs', 'self.redlock.nodes.on_new_prefix(self.redlock.now);', ''],
   ],
   BlockedLoopHoldsLock: [
     'A process holds on to a lock although its event loop is blocked and never accepts the grant.',
@@ -396,7 +396,7 @@ export const mutants = {
   UncontactedNodesBlamed: [
     'A call that had no time to send any request reports that the nodes timed out.',
     [
-      'context.rs',
+      'context/mod.rs',
       'Tally::new(self.nodes().len(), keys.mask())',
       'let mut tally = Tally::new(self.nodes().len(), keys.mask()); tally.time_out(); tally',
     ],
@@ -523,7 +523,7 @@ export const mutants = {
   WindowStartsOpen: [
     'The admission window begins at its largest size.',
     [
-      'context.rs',
+      'context/mod.rs',
       'Admission::new(config.initial_window, config.node_timeout)',
       'Admission::new(1024, config.node_timeout)',
     ],
@@ -542,7 +542,7 @@ export const mutants = {
   ],
   RefusalLastsForEver: [
     'A process goes on polling after the nodes have begun to accept its waiters.',
-    ['queue/refusals.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],
+    ['context/notifications.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],
   ],
   YieldsForEver: [
     'A process that never has to wait does not find out that other processes no longer poll.',
@@ -685,7 +685,7 @@ export const mutants = {
   WideRoundLeavesNoMark: [
     'Young servers get no grant mark, even in a round in which they vote.',
     [
-      'context.rs',
+      'context/mod.rs',
       'rule == RoundRule::Normal && redlock.nodes.young_voters().contains(node)',
       'redlock.nodes.young_voters().contains(node)',
     ],

@@ -33,8 +33,8 @@ use crate::acquire::{Acquisition, NextAction};
 use crate::api::{
     AcquireFailure, AcquireParams, ClientEventKind, EngineInput, FailureReport, InspectedNode, SlotIndex,
 };
-use crate::client_state::ClientState;
 use crate::config::{Config, RetryPolicy};
+use crate::context::clients::ClientState;
 use crate::context::{CallContext, EngineContext, OrphanedLock};
 use crate::debug_log::log_call;
 use crate::engine::connect::ConnectCall;

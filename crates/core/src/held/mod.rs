@@ -50,7 +50,7 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 /// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
 ///   stays in its slot until the holder releases it, because the holder may still be working.
 ///
-/// [`ClientState::held`](crate::client_state::ClientState::held) counts exactly the leases in the held state, so each
+/// [`ClientState::held`](crate::context::clients::ClientState::held) counts exactly the leases in the held state, so each
 /// transition into or out of that state must adjust the count once.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LocalLease {

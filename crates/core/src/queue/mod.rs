@@ -10,7 +10,7 @@
 //!   just the head. A holder can hand its lock over to the next local waiter without releasing it on the nodes.
 //! - The [`remote`] queue orders the waiters *of all processes* that have proceeded from their local queues, by how
 //!   long they have waited. It is a sorted set on one of the nodes, which notifies the head through pub/sub when the
-//!   key is released. If a node [refuses](refusals) that, its waiters poll instead.
+//!   key is released. If a node [refuses](crate::context::notifications) that, its waiters poll instead.
 //!
 //! ```text
 //! process A:  a3 → a2 → a1 ──┐
@@ -28,6 +28,5 @@
 
 pub(crate) mod admission;
 pub(crate) mod local;
-pub(crate) mod refusals;
 pub(crate) mod remote;
 pub(crate) mod time_slice;

@@ -53,7 +53,7 @@ const EVICTION_TIMEOUT_RTTS: u32 = 4;
 ///
 /// Every node begins as `Pending`. Each [`EngineInput::Subscribed`](crate::EngineInput::Subscribed) then sets one of
 /// the other two states, which lasts until the next such event, even if the connection ends in between. A node may also
-/// refuse single key prefixes, which [`QueueRefusals`](super::refusals::QueueRefusals) records.
+/// refuse single key prefixes, which [`QueueRefusals`](crate::context::notifications::QueueRefusals) records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subscription {
     /// No connection to the node has reported yet whether it can subscribe.

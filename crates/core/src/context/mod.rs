@@ -4,13 +4,17 @@
 //! the configuration, the time, the nodes and the outgoing requests. [`EngineContext`] adds the clients, the queues and
 //! the membership. [`CallContext`] borrows the engine's context for one step of one call, together with the platform.
 
+pub(crate) mod clients;
+pub(crate) mod notifications;
+
 use alloc::sync::Arc;
 use core::ops::Range;
 use core::time::Duration;
 
 use crate::api::{ClientEvent, ClientEventKind};
-use crate::client_state::ClientState;
 use crate::config::Config;
+use crate::context::clients::ClientState;
+use crate::context::notifications::QueueRefusals;
 use crate::error::NodeError;
 use crate::id::{ChannelId, ClientId, WaiterId};
 use crate::keys::{KeyMask, Keys};
@@ -27,7 +31,6 @@ use crate::prelude::*;
 use crate::protocol::{Command, RequestKind, RequestMeta};
 use crate::queue::admission::Admission;
 use crate::queue::local::LocalQueues;
-use crate::queue::refusals::QueueRefusals;
 use crate::queue::remote::{NotifyTask, PendingEnqueue, Subscription, queue_node};
 use crate::redlock::context::{NO_SLOT, RedlockContext};
 use crate::redlock::replication::ReplicatedLock;
