@@ -2,8 +2,10 @@
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use core::ops::{Index, IndexMut};
 
 use crate::api::ClientEvent;
+use crate::id::{ClientId, MAX_CLIENTS};
 use crate::key_layout::GRANT_MARK_SUFFIX;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::status::NodeChange;
@@ -11,6 +13,109 @@ use crate::nodes::table::NodeTable;
 use crate::prelude::*;
 use crate::slab::SlotId;
 use crate::time::Instant;
+
+/// The clients of an engine, indexed by [`ClientId`].
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Clients {
+    states: Vec<ClientState>,
+    /// The ids of removed clients, which are reused for new clients.
+    free_ids: Vec<ClientId>,
+    /// The clients that have received events since they were last taken from this list. It saves a scan of all clients
+    /// after each step, so idle clients do not slow down a busy client.
+    to_wake: Vec<ClientId>,
+}
+
+impl Clients {
+    pub(crate) fn is_full(&self) -> bool {
+        self.states.len() - self.free_ids.len() == MAX_CLIENTS
+    }
+
+    /// Adds a client, and requests that it be woken for its first node changes. The table must not be full.
+    pub(crate) fn add(&mut self, client: ClientState) -> ClientId {
+        let id = if let Some(id) = self.free_ids.pop() {
+            debug_assert!(self[id].is_closed, "only the id of a removed client is reused");
+            self[id] = client;
+            id
+        } else {
+            self.states.push(client);
+            ClientId::try_from(self.states.len() - 1).expect("a table that is not full has an unused id")
+        };
+
+        self.request_wake(id);
+        id
+    }
+
+    /// Removes a client, and returns its last state. Its id still finds a placeholder, because replies may be in flight.
+    pub(crate) fn remove(&mut self, id: ClientId, now: Instant) -> ClientState {
+        self.free_ids.push(id);
+        core::mem::replace(&mut self[id], ClientState::closed(now))
+    }
+
+    /// Like indexing, for an id that comes from outside the engine.
+    pub(crate) fn get_mut(&mut self, id: ClientId) -> Option<&mut ClientState> {
+        self.states.get_mut(usize::from(id))
+    }
+
+    /// The key prefix of each open client.
+    pub(crate) fn key_prefixes(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.states.iter().filter(|client| !client.is_closed).map(|client| &client.key_prefix)
+    }
+
+    /// The node has a new connection, on which each client has to send its grant mark again.
+    pub(crate) fn forget_grant_marks(&mut self, node: usize) {
+        for client in &mut self.states {
+            client.nodes_sent_grant_mark.remove(node);
+        }
+    }
+
+    /// Queues an event for a client, and requests that it be woken.
+    pub(crate) fn emit(&mut self, id: ClientId, event: ClientEvent) {
+        self[id].events.push_back(event);
+        self.request_wake(id);
+    }
+
+    /// Queues the changes for every open client.
+    pub(crate) fn emit_node_changes(&mut self, changes: &[NodeChange]) {
+        if changes.is_empty() {
+            return;
+        }
+
+        for id in (0..=ClientId::MAX).take(self.states.len()) {
+            if !self[id].is_closed {
+                self[id].node_changes.extend(changes.iter().cloned());
+                self.request_wake(id);
+            }
+        }
+    }
+
+    /// Makes [`Self::next_to_wake`] return this client, once.
+    pub(crate) fn request_wake(&mut self, id: ClientId) {
+        if !self[id].is_wake_requested {
+            self[id].is_wake_requested = true;
+            self.to_wake.push(id);
+        }
+    }
+
+    pub(crate) fn next_to_wake(&mut self) -> Option<ClientId> {
+        let id = self.to_wake.pop()?;
+        self[id].is_wake_requested = false;
+        Some(id)
+    }
+}
+
+impl Index<ClientId> for Clients {
+    type Output = ClientState;
+
+    fn index(&self, id: ClientId) -> &ClientState {
+        &self.states[usize::from(id)]
+    }
+}
+
+impl IndexMut<ClientId> for Clients {
+    fn index_mut(&mut self, id: ClientId) -> &mut ClientState {
+        &mut self.states[usize::from(id)]
+    }
+}
 
 /// A client's running totals, which `stats()` reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -50,9 +155,9 @@ pub(crate) struct ClientState {
     pub(crate) waiting: usize,
 
     /// The events that the client has not collected yet, oldest first.
-    pub(crate) events: VecDeque<ClientEvent>,
+    events: VecDeque<ClientEvent>,
     /// The changes of nodes that the client has not collected yet, oldest first.
-    pub(crate) node_changes: VecDeque<NodeChange>,
+    node_changes: VecDeque<NodeChange>,
 
     pub(crate) last_heartbeat: Instant,
     /// When the engine requested a heartbeat that has not arrived yet.
@@ -62,11 +167,11 @@ pub(crate) struct ClientState {
     /// Whether to wake the JavaScript thread even if no event is queued. Its attempt to collect events then produces an
     /// [`EngineInput::Heartbeat`](crate::EngineInput::Heartbeat).
     pub(crate) wants_heartbeat: bool,
-    /// Whether the client is already in `EngineContext::clients_to_wake`.
-    pub(crate) is_wake_requested: bool,
+    /// Whether the client is already in [`Clients::to_wake`].
+    is_wake_requested: bool,
 
     /// Whether the client has been removed, so that its id is free for reuse.
-    pub(crate) is_closed: bool,
+    is_closed: bool,
     pub(crate) key_prefix: Arc<str>,
     /// The key under which the nodes store the membership records for this key prefix.
     pub(crate) record_key: Arc<str>,
@@ -90,7 +195,7 @@ impl ClientState {
     }
 
     /// Creates the placeholder for a client that has been removed.
-    pub(crate) fn closed(now: Instant) -> Self {
+    fn closed(now: Instant) -> Self {
         Self { is_closed: true, ..Self::empty(now) }
     }
 
@@ -121,7 +226,21 @@ impl ClientState {
 
     /// Whether there is a reason to wake the JavaScript thread.
     pub(crate) fn has_events(&self) -> bool {
-        !self.events.is_empty() || !self.node_changes.is_empty() || self.wants_heartbeat
+        !self.events.is_empty() || self.has_node_changes() || self.wants_heartbeat
+    }
+
+    /// Takes the oldest event. The attempt counts as the heartbeat that the engine may have asked for.
+    pub(crate) fn next_event(&mut self) -> Option<ClientEvent> {
+        self.wants_heartbeat = false;
+        self.events.pop_front()
+    }
+
+    pub(crate) fn has_node_changes(&self) -> bool {
+        !self.node_changes.is_empty()
+    }
+
+    pub(crate) fn next_node_change(&mut self) -> Option<NodeChange> {
+        self.node_changes.pop_front()
     }
 }
 

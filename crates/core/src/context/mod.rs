@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use crate::api::{ClientEvent, ClientEventKind};
 use crate::config::Config;
-use crate::context::clients::ClientState;
+use crate::context::clients::{ClientState, Clients};
 use crate::context::notifications::QueueRefusals;
 use crate::error::NodeError;
 use crate::id::{ChannelId, ClientId, WaiterId};
@@ -49,13 +49,7 @@ pub(crate) struct EngineContext {
     pub(crate) redlock: RedlockContext,
     pub(crate) membership: MembershipTracker,
 
-    /// Indexed by [`ClientId`].
-    pub(crate) clients: Vec<ClientState>,
-    /// The ids of removed clients, which are reused for new clients.
-    pub(crate) free_clients: Vec<ClientId>,
-    /// The clients that have received events since they were last taken from this list. It saves a scan of all clients
-    /// after each step, so idle clients do not slow down a busy client.
-    pub(crate) clients_to_wake: Vec<ClientId>,
+    pub(crate) clients: Clients,
 
     /// For each node, whether it can notify this engine's waiters.
     pub(crate) subscriptions: Vec<Subscription>,
@@ -93,9 +87,7 @@ impl EngineContext {
             membership: MembershipTracker::new(&config),
             admission: Admission::new(config.initial_window, config.node_timeout),
             redlock: RedlockContext::new(config),
-            clients: Vec::new(),
-            free_clients: Vec::new(),
-            clients_to_wake: Vec::new(),
+            clients: Clients::default(),
             subscriptions: vec![Subscription::Pending; node_count],
             queue_refusals: QueueRefusals::default(),
             pending_enqueues: Vec::new(),
@@ -229,7 +221,7 @@ impl EngineContext {
     /// Returns the client that made `call`, or `None` if the call's slot has been freed. That happens when the client
     /// closes or reads the call's final event.
     pub(crate) fn find_client(&mut self, call: SlotId) -> Option<&mut ClientState> {
-        self.redlock.slots.client(call).map(|client| &mut self.clients[usize::from(client)])
+        self.redlock.slots.client(call).map(|client| &mut self.clients[client])
     }
 
     /// Returns the client that made `call`, whose slot must still be allocated.
@@ -238,30 +230,20 @@ impl EngineContext {
     }
 
     pub(crate) fn key_prefix(&self, client: ClientId) -> &Arc<str> {
-        &self.clients[usize::from(client)].key_prefix
+        &self.clients[client].key_prefix
     }
 
     /// Queues an event for the client that made `call`. The event is dropped if the call's slot has been freed.
     pub(crate) fn emit(&mut self, call: SlotId, kind: ClientEventKind) {
-        if let Some(client) = self.find_client(call) {
-            client.events.push_back(ClientEvent { slot: call.slot, generation: call.generation, kind });
-            self.request_wake_for_call(call);
+        if let Some(client) = self.redlock.slots.client(call) {
+            self.clients.emit(client, ClientEvent { slot: call.slot, generation: call.generation, kind });
         }
     }
 
     /// Requests that the client that made `call` be woken.
     pub(crate) fn request_wake_for_call(&mut self, call: SlotId) {
         if let Some(client) = self.redlock.slots.client(call) {
-            self.request_wake(client);
-        }
-    }
-
-    /// Adds a client to [`Self::clients_to_wake`], unless it is already there.
-    pub(crate) fn request_wake(&mut self, id: ClientId) {
-        let client = &mut self.clients[usize::from(id)];
-        if !client.is_wake_requested {
-            client.is_wake_requested = true;
-            self.clients_to_wake.push(id);
+            self.clients.request_wake(client);
         }
     }
 }
@@ -379,7 +361,7 @@ impl EngineContext {
 
     /// Records that a node has let a waiter of this client into a remote queue.
     pub(crate) fn record_enqueued(&mut self, client: ClientId) {
-        self.queue_refusals.on_enqueued(&self.clients[usize::from(client)].key_prefix, self.redlock.now);
+        self.queue_refusals.on_enqueued(&self.clients[client].key_prefix, self.redlock.now);
     }
 
     /// Whether a waiter of this client should try a remote queue, to find out whether the nodes still refuse it.
@@ -448,7 +430,7 @@ impl CallContext<'_> {
     pub(crate) fn send_grant_marks(&mut self, rule: RoundRule) {
         let Some(id) = self.common.redlock.slots.client(self.call) else { return };
         let EngineContext { redlock, clients, .. } = &mut *self.common;
-        let client = &mut clients[usize::from(id)];
+        let client = &mut clients[id];
 
         for node in (NodeMask::all(redlock.nodes.len()) - client.nodes_sent_grant_mark).iter() {
             let is_too_young = rule == RoundRule::Normal && redlock.nodes.young_voters().contains(node);

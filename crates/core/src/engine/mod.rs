@@ -173,21 +173,13 @@ impl Engine {
     /// Adds a client whose keys have this prefix. Returns `None` if all [`MAX_CLIENTS`](crate::MAX_CLIENTS) ids are in
     /// use.
     pub fn add_client(&mut self, now: Instant, key_prefix: &str) -> Option<ClientId> {
-        let context = &mut self.context;
-        let id = context.free_clients.pop().or_else(|| ClientId::try_from(context.clients.len()).ok())?;
-        let record_key = context.add_prefix(now, key_prefix);
-        let client = ClientState::new(context.nodes(), now, key_prefix, record_key);
-
-        match context.clients.get_mut(usize::from(id)) {
-            Some(previous) => {
-                debug_assert!(previous.is_closed, "only the id of a removed client is reused");
-                *previous = client;
-            }
-            None => context.clients.push(client),
+        if self.context.clients.is_full() {
+            return None;
         }
 
-        context.request_wake(id);
-        Some(id)
+        let record_key = self.context.add_prefix(now, key_prefix);
+        let client = ClientState::new(self.context.nodes(), now, key_prefix, record_key);
+        Some(self.context.clients.add(client))
     }
 
     /// Ends all calls of a client that is closing, and frees their slots. Waiting calls are cancelled, and held locks
@@ -211,14 +203,12 @@ impl Engine {
 
     /// Removes a client that has closed, so that its id can be reused.
     pub fn remove_client(&mut self, id: ClientId) {
-        let placeholder = ClientState::closed(self.context.now());
-        let client = core::mem::replace(&mut self.context.clients[usize::from(id)], placeholder);
-        self.context.free_clients.push(id);
+        let client = self.context.clients.remove(id, self.context.now());
         self.context.membership.remove_prefix(&client.record_key);
 
         // A later client with this prefix subscribes again, so the refusals end with the prefix's last client.
         let EngineContext { queue_refusals, clients, .. } = &mut self.context;
-        let is_prefix_in_use = || clients.iter().any(|other| !other.is_closed && other.key_prefix == client.key_prefix);
+        let is_prefix_in_use = || clients.key_prefixes().any(|key_prefix| *key_prefix == client.key_prefix);
         if queue_refusals.contains(&client.key_prefix) && !is_prefix_in_use() {
             queue_refusals.forget_prefix(&client.key_prefix);
         }
@@ -281,7 +271,7 @@ impl Engine {
             EngineInput::Heartbeat { client } => Some(*client),
             event => event.slot().and_then(|slot| self.context.redlock.slots.client(self.slots.current_id(slot))),
         };
-        let Some(client) = sender.and_then(|id| self.context.clients.get_mut(usize::from(id))) else { return };
+        let Some(client) = sender.and_then(|id| self.context.clients.get_mut(id)) else { return };
 
         client.on_heartbeat(self.context.redlock.now);
         let suspended = core::mem::take(&mut client.suspended);
@@ -448,7 +438,7 @@ impl Engine {
     fn on_mark_reply(&mut self, node: usize, client: ClientId, reply: &Reply) {
         if let Some(error) = reply.error()
             && !error.is_permanent()
-            && let Some(client) = self.context.clients.get_mut(usize::from(client))
+            && let Some(client) = self.context.clients.get_mut(client)
         {
             client.nodes_sent_grant_mark.remove(node);
         }

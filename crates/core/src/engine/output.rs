@@ -54,31 +54,26 @@ impl Engine {
 
     /// Whether the client has events or node changes to take, or owes the engine a heartbeat.
     pub fn has_events(&self, client: ClientId) -> bool {
-        self.context.clients[usize::from(client)].has_events()
+        self.context.clients[client].has_events()
     }
 
     /// Takes a client that may have new events since this method last returned it.
     pub fn next_client_to_wake(&mut self) -> Option<ClientId> {
-        let client = self.context.clients_to_wake.pop()?;
-        self.context.clients[usize::from(client)].is_wake_requested = false;
-        Some(client)
+        self.context.clients.next_to_wake()
     }
 
     /// Takes the oldest node change that the client has not seen yet.
     pub fn next_node_change(&mut self, client: ClientId) -> Option<NodeChange> {
-        self.context.clients[usize::from(client)].node_changes.pop_front()
+        self.context.clients[client].next_node_change()
     }
 
     pub fn has_node_changes(&self, client: ClientId) -> bool {
-        !self.context.clients[usize::from(client)].node_changes.is_empty()
+        self.context.clients[client].has_node_changes()
     }
 
     /// Takes the client's oldest event. If that is a call's final event, the call's slot is freed.
     pub fn next_event(&mut self, client: ClientId) -> Option<ClientEvent> {
-        let client = &mut self.context.clients[usize::from(client)];
-        client.wants_heartbeat = false;
-
-        let event = client.events.pop_front()?;
+        let event = self.context.clients[client].next_event()?;
         if event.kind.is_final() {
             self.free(SlotId { slot: event.slot, generation: event.generation });
         }

@@ -105,8 +105,8 @@ impl Engine {
             if context.now() < *due_at || !context.nodes().is_reachable(*node) {
                 return true;
             }
-            if let Some(client) = context.clients.iter().find(|client| !client.is_closed) {
-                context.redlock.send_write_probe(*node, &client.key_prefix);
+            if let Some(key_prefix) = context.clients.key_prefixes().next() {
+                context.redlock.send_write_probe(*node, key_prefix);
             }
             false
         });
