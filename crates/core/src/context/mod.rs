@@ -14,7 +14,7 @@ use core::time::Duration;
 use crate::api::{ClientEvent, ClientEventKind};
 use crate::config::Config;
 use crate::context::clients::{ClientState, Clients};
-use crate::context::notifications::QueueRefusals;
+use crate::context::notifications::Notifications;
 use crate::error::NodeError;
 use crate::id::{ChannelId, ClientId, WaiterId};
 use crate::keys::{KeyMask, Keys};
@@ -31,7 +31,7 @@ use crate::prelude::*;
 use crate::protocol::{Command, RequestKind, RequestMeta};
 use crate::queue::admission::Admission;
 use crate::queue::local::LocalQueues;
-use crate::queue::remote::{NotifyTask, PendingEnqueue, Subscription, queue_node};
+use crate::queue::remote::{NotifyTask, PendingEnqueue, queue_node};
 use crate::redlock::context::{NO_SLOT, RedlockContext};
 use crate::redlock::replication::ReplicatedLock;
 use crate::redlock::tally::Tally;
@@ -50,10 +50,7 @@ pub(crate) struct EngineContext {
     pub(crate) membership: MembershipTracker,
 
     pub(crate) clients: Clients,
-
-    /// For each node, whether it can notify this engine's waiters.
-    pub(crate) subscriptions: Vec<Subscription>,
-    pub(crate) queue_refusals: QueueRefusals,
+    pub(crate) notifications: Notifications,
 
     /// The waiters to add to remote queues. These requests must follow the step's releases, or a waiter would find the
     /// key held by its own failed round.
@@ -88,8 +85,7 @@ impl EngineContext {
             admission: Admission::new(config.initial_window, config.node_timeout),
             redlock: RedlockContext::new(config),
             clients: Clients::default(),
-            subscriptions: vec![Subscription::Pending; node_count],
-            queue_refusals: QueueRefusals::default(),
+            notifications: Notifications::new(node_count),
             pending_enqueues: Vec::new(),
             pending_notifies: Vec::new(),
             replaced_entries: Vec::new(),
@@ -330,16 +326,13 @@ impl EngineContext {
 impl EngineContext {
     /// The id that a call has in the remote queues of `node`. Without a subscription, the id cannot be notified.
     pub(crate) fn waiter_id(&self, node: usize, client: ClientId, call: SlotId) -> WaiterId {
-        let channel = self.subscriptions[node].channel().unwrap_or(ChannelId::UNUSED);
+        let channel = self.notifications.channel(node).unwrap_or(ChannelId::UNUSED);
         WaiterId::new(channel, self.key_prefix(client), call.slot, call.generation)
     }
 
     /// The voting nodes that can notify this client.
     pub(crate) fn notifying_nodes(&self, client: ClientId) -> NodeMask {
-        let refusing_nodes = self.queue_refusals.refusing_nodes(self.key_prefix(client), self.now());
-        let can_notify =
-            |node: &usize| self.nodes().error(*node).is_none() && self.subscriptions[*node].channel().is_some();
-        (0..self.nodes().len()).filter(can_notify).collect::<NodeMask>() - refusing_nodes
+        self.notifications.notifying_nodes(self.nodes(), self.key_prefix(client), self.now())
     }
 
     /// The node with the remote queue for `key`. `None` if no node votes, or that node cannot notify this client.
@@ -350,23 +343,23 @@ impl EngineContext {
     /// Whether some node cannot notify this client. Other processes with the same permissions then have to poll for the
     /// client's keys.
     pub(crate) fn must_poll(&self, client: ClientId) -> bool {
-        self.subscriptions.contains(&Subscription::Unsupported) || self.queue_refusals.contains(self.key_prefix(client))
+        self.notifications.must_poll(self.key_prefix(client))
     }
 
     /// Records that `node` does not let clients with this client's key prefix use its remote queues.
     pub(crate) fn record_queue_refusal(&mut self, node: usize, client: ClientId) {
         let key_prefix = self.key_prefix(client).clone();
-        self.queue_refusals.on_refused(key_prefix, node, self.now());
+        self.notifications.on_refused(key_prefix, node, self.now());
     }
 
     /// Records that a node has let a waiter of this client into a remote queue.
     pub(crate) fn record_enqueued(&mut self, client: ClientId) {
-        self.queue_refusals.on_enqueued(&self.clients[client].key_prefix, self.redlock.now);
+        self.notifications.on_enqueued(&self.clients[client].key_prefix, self.redlock.now);
     }
 
     /// Whether a waiter of this client should try a remote queue, to find out whether the nodes still refuse it.
     pub(crate) fn is_queue_refusal_in_doubt(&self, client: ClientId) -> bool {
-        self.queue_refusals.is_in_doubt(self.key_prefix(client), self.now())
+        self.notifications.is_refusal_in_doubt(self.key_prefix(client), self.now())
     }
 
     /// Watches a waiter that has known since `since` that `key` is free. If that waiter does not acquire the key in

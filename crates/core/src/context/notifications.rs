@@ -1,4 +1,6 @@
-//! Remembers which nodes do not let a process wait in their queues, usually because of an ACL, and when to ask again.
+//! Which nodes can notify the waiters of this process. Where none can, a waiter polls.
+//!
+//! A node needs a subscription for that. It may also refuse single key prefixes, usually because of an ACL.
 //!
 //! An operator may repair the ACL at any time, and no connection ends when that happens. A process that went on polling
 //! would then starve, because the others queue and never leave the key free. So a refusal holds only for a while. After
@@ -11,7 +13,10 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::time::Duration;
 
+use crate::id::ChannelId;
 use crate::nodes::mask::NodeMask;
+use crate::nodes::table::NodeTable;
+use crate::prelude::*;
 use crate::time::Instant;
 
 /// How long after a refused subscription a connection repeats it, with its next request.
@@ -20,9 +25,27 @@ pub const RESUBSCRIBE_DELAY: Duration = Duration::from_secs(5);
 /// waiter enqueues itself again.
 const REFUSAL_DURATION: Duration = RESUBSCRIBE_DELAY.saturating_mul(2);
 
-/// The refusals of the nodes, by key prefix, since an ACL may treat each prefix differently.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct QueueRefusals(BTreeMap<Arc<str>, Refusal>);
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Notifications {
+    /// Indexed by node.
+    subscriptions: Vec<Subscription>,
+    /// By key prefix, since an ACL may treat each prefix differently.
+    refusals: BTreeMap<Arc<str>, Refusal>,
+}
+
+/// Whether a node can send pub/sub notifications to this engine.
+///
+/// Every node begins as `Pending`. Each [`EngineInput::Subscribed`](crate::EngineInput::Subscribed) then sets one of
+/// the other two states, which lasts until the next such event, even if the connection ends in between.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Subscription {
+    /// No connection to the node has reported yet whether it can subscribe.
+    Pending,
+    /// The node cannot send notifications, for example because it does not speak RESP3, so waiters have to poll.
+    Unsupported,
+    /// The node notifies this engine's waiters through this channel.
+    Active(ChannelId),
+}
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Refusal {
@@ -30,45 +53,69 @@ struct Refusal {
     holds_until: Instant,
 }
 
-impl QueueRefusals {
+impl Notifications {
+    pub(crate) fn new(node_count: usize) -> Self {
+        Self { subscriptions: vec![Subscription::Pending; node_count], refusals: BTreeMap::new() }
+    }
+
+    /// The channel on which the node notifies this engine, if it does.
+    pub(crate) fn channel(&self, node: usize) -> Option<ChannelId> {
+        match self.subscriptions[node] {
+            Subscription::Active(channel) => Some(channel),
+            Subscription::Pending | Subscription::Unsupported => None,
+        }
+    }
+
+    /// The voting nodes that can notify the waiters with this prefix.
+    pub(crate) fn notifying_nodes(&self, nodes: &NodeTable, key_prefix: &str, now: Instant) -> NodeMask {
+        let can_notify = |node: &usize| nodes.error(*node).is_none() && self.channel(*node).is_some();
+        (0..nodes.len()).filter(can_notify).collect::<NodeMask>() - self.refusing_nodes(key_prefix, now)
+    }
+
     /// The nodes whose queues the waiters with this prefix must not use at present.
     pub(crate) fn refusing_nodes(&self, key_prefix: &str, now: Instant) -> NodeMask {
-        let refusal = self.0.get(key_prefix).filter(|refusal| now < refusal.holds_until);
+        let refusal = self.refusals.get(key_prefix).filter(|refusal| now < refusal.holds_until);
         refusal.map_or_else(NodeMask::default, |refusal| refusal.nodes)
     }
 
-    /// Whether there is a refusal for this prefix, even one that is in doubt.
-    pub(crate) fn contains(&self, key_prefix: &str) -> bool {
-        self.0.contains_key(key_prefix)
+    /// Whether some node cannot notify the waiters with this prefix. A refusal that is in doubt still counts.
+    pub(crate) fn must_poll(&self, key_prefix: &str) -> bool {
+        self.subscriptions.contains(&Subscription::Unsupported) || self.has_refusal(key_prefix)
     }
 
-    pub(crate) fn is_in_doubt(&self, key_prefix: &str, now: Instant) -> bool {
-        self.0.get(key_prefix).is_some_and(|refusal| now >= refusal.holds_until)
+    pub(crate) fn has_refusal(&self, key_prefix: &str) -> bool {
+        self.refusals.contains_key(key_prefix)
+    }
+
+    pub(crate) fn is_refusal_in_doubt(&self, key_prefix: &str, now: Instant) -> bool {
+        self.refusals.get(key_prefix).is_some_and(|refusal| now >= refusal.holds_until)
+    }
+
+    /// The node has a new connection, which has subscribed to this `channel` or has failed to. Its refusals are void.
+    pub(crate) fn on_subscribed(&mut self, node: usize, channel: Option<ChannelId>) {
+        self.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
+        self.refusals.retain(|_, refusal| {
+            refusal.nodes.remove(node);
+            !refusal.nodes.is_empty()
+        });
     }
 
     /// The node has refused a subscription or an enqueue request. The other nodes have to refuse anew if they are in doubt.
     pub(crate) fn on_refused(&mut self, key_prefix: Arc<str>, node: usize, now: Instant) {
         let mut nodes = self.refusing_nodes(&key_prefix, now);
         nodes.insert(node);
-        self.0.insert(key_prefix, Refusal { nodes, holds_until: now + REFUSAL_DURATION });
+        self.refusals.insert(key_prefix, Refusal { nodes, holds_until: now + REFUSAL_DURATION });
     }
 
     /// A node has enqueued a waiter with this prefix.
     pub(crate) fn on_enqueued(&mut self, key_prefix: &str, now: Instant) {
-        if self.is_in_doubt(key_prefix, now) {
-            self.0.remove(key_prefix);
+        if self.is_refusal_in_doubt(key_prefix, now) {
+            self.refusals.remove(key_prefix);
         }
     }
 
-    /// The node has a new connection, which subscribes again.
-    pub(crate) fn forget_node(&mut self, node: usize) {
-        self.0.retain(|_, refusal| {
-            refusal.nodes.remove(node);
-            !refusal.nodes.is_empty()
-        });
-    }
-
+    /// The last client with this prefix has left. A later one subscribes again.
     pub(crate) fn forget_prefix(&mut self, key_prefix: &str) {
-        self.0.remove(key_prefix);
+        self.refusals.remove(key_prefix);
     }
 }

@@ -206,11 +206,10 @@ impl Engine {
         let client = self.context.clients.remove(id, self.context.now());
         self.context.membership.remove_prefix(&client.record_key);
 
-        // A later client with this prefix subscribes again, so the refusals end with the prefix's last client.
-        let EngineContext { queue_refusals, clients, .. } = &mut self.context;
+        let EngineContext { notifications, clients, .. } = &mut self.context;
         let is_prefix_in_use = || clients.key_prefixes().any(|key_prefix| *key_prefix == client.key_prefix);
-        if queue_refusals.contains(&client.key_prefix) && !is_prefix_in_use() {
-            queue_refusals.forget_prefix(&client.key_prefix);
+        if notifications.has_refusal(&client.key_prefix) && !is_prefix_in_use() {
+            notifications.forget_prefix(&client.key_prefix);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::id::{ChannelId, WaiterId};
 use crate::keys::Keys;
 use crate::platform::Platform;
 use crate::prelude::*;
-use crate::queue::remote::{NotifyTask, Subscription};
+use crate::queue::remote::NotifyTask;
 use crate::slab::SlotId;
 
 impl Engine {
@@ -20,10 +20,7 @@ impl Engine {
     /// channel, and may already have dequeued them.
     pub(super) fn on_subscribed(&mut self, platform: &mut dyn Platform, node: usize, channel: Option<ChannelId>) {
         let waiters = self.dequeue_remote_waiters(|_| true);
-
-        self.context.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
-        self.context.queue_refusals.forget_node(node);
-
+        self.context.notifications.on_subscribed(node, channel);
         self.resume_waiting(platform, waiters);
     }
 
@@ -31,10 +28,10 @@ impl Engine {
     pub(super) fn on_subscription_refused(&mut self, platform: &mut dyn Platform, node: usize, key_prefix: Arc<str>) {
         // A connection repeats a refused subscription, and the waiters on other nodes need not hear of that.
         let now = self.context.now();
-        let is_known = self.context.queue_refusals.refusing_nodes(&key_prefix, now).contains(node);
+        let is_known = self.context.notifications.refusing_nodes(&key_prefix, now).contains(node);
         let waiters = self.dequeue_remote_waiters(|prefix| !is_known && *prefix == *key_prefix);
 
-        self.context.queue_refusals.on_refused(key_prefix, node, now);
+        self.context.notifications.on_refused(key_prefix, node, now);
         self.resume_waiting(platform, waiters);
     }
 

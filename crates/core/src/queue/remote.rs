@@ -34,7 +34,7 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use crate::id::{ChannelId, WaiterId};
+use crate::id::WaiterId;
 use crate::keys::Keys;
 use crate::nodes::table::NodeTable;
 use crate::protocol::{Command, Reply, RequestKind};
@@ -48,30 +48,6 @@ const MIN_EVICTION_TIMEOUT: Duration = Duration::from_millis(20);
 /// How many round trips a notified waiter has to acquire the lock. The notification and the waiter's request take about
 /// one round trip together, if the waiter is as far from the node as this process.
 const EVICTION_TIMEOUT_RTTS: u32 = 4;
-
-/// Whether a node can send pub/sub notifications to this engine.
-///
-/// Every node begins as `Pending`. Each [`EngineInput::Subscribed`](crate::EngineInput::Subscribed) then sets one of
-/// the other two states, which lasts until the next such event, even if the connection ends in between. A node may also
-/// refuse single key prefixes, which [`QueueRefusals`](crate::context::notifications::QueueRefusals) records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Subscription {
-    /// No connection to the node has reported yet whether it can subscribe.
-    Pending,
-    /// The node cannot send notifications, for example because it does not speak RESP3, so waiters have to poll.
-    Unsupported,
-    /// The node notifies this engine's waiters through this channel.
-    Active(ChannelId),
-}
-
-impl Subscription {
-    pub(crate) fn channel(self) -> Option<ChannelId> {
-        match self {
-            Self::Active(channel) => Some(channel),
-            Self::Pending | Self::Unsupported => None,
-        }
-    }
-}
 
 /// An enqueue request that is held back until the releases of the current step have been sent. Otherwise the waiter
 /// would find the key taken by its own failed round.
