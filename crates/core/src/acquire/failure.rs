@@ -149,7 +149,7 @@ impl Acquisition {
             rounds: self.rounds,
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.guarded_ttl(), now)),
-            is_connecting: is_unavailable && context.is_first_connect_pending(),
+            is_connecting: is_unavailable && context.connectivity.is_first_connect_pending(&context.redlock),
             holder,
             local_blocker: self.local_blocker.clone(),
             is_not_a_lock: self.is_blocked_by_non_lock(context, &tally)

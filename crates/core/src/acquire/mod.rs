@@ -362,7 +362,7 @@ impl Acquisition {
 
     /// Postpones the call's deadlines by the reclaim period, in which servers that have just started grant no locks.
     fn discount_reclaim_period(&mut self, context: &EngineContext) {
-        if let Some(period) = &context.reclaim_period
+        if let Some(period) = context.connectivity.reclaim_period()
             && let Some(delay) = self.deadlines.discount_reclaim_period(period)
             && let Phase::AwaitingConnection { deadline } = &mut self.phase
         {
@@ -385,7 +385,8 @@ impl Acquisition {
         }
 
         // No event marks the instant at which the engine stops waiting for the slowest nodes, so it needs a timer.
-        let straggler_deadline = context.common.straggler_deadline().filter(|at| context.now() < *at);
+        let EngineContext { connectivity, redlock, .. } = &*context.common;
+        let straggler_deadline = connectivity.straggler_deadline(redlock).filter(|at| context.now() < *at);
         NextAction::Wait(earliest([Some(deadline), straggler_deadline]))
     }
 
@@ -591,7 +592,7 @@ impl Acquisition {
             }
             VoteResult::Granted => match self.round.take_lease(&mut context.common.redlock) {
                 Some(lease) => {
-                    context.common.outage.on_round_with_quorum();
+                    context.common.connectivity.on_round_with_quorum();
                     self.release_ticket(context.common, &lease);
                     NextAction::Granted(lease)
                 }
@@ -671,7 +672,8 @@ impl Acquisition {
     /// Waits for connections that a quorum needs and that are being restored. Afterwards even a non-blocking call gets
     /// another round. Returns `None` if there are no such connections, or the call has no time for them.
     fn await_reconnect(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
-        let deadline = context.common.reconnect_deadline()?.min(self.deadlines.connection_wait_end());
+        let EngineContext { connectivity, redlock, .. } = &*context.common;
+        let deadline = connectivity.reconnect_deadline(redlock)?.min(self.deadlines.connection_wait_end());
         if context.now() >= deadline || is_due(self.deadlines.overall(), context.now()) {
             return None;
         }
@@ -705,7 +707,7 @@ impl Acquisition {
         let outage = match tally.failure_kind_by(rule, context.config()) {
             AcquireFailure::Unavailable => Some(self.record_outage(context)),
             AcquireFailure::Contended | AcquireFailure::TimedOut | AcquireFailure::Undecided => {
-                context.outage.on_round_with_quorum();
+                context.connectivity.on_round_with_quorum();
                 None
             }
         };
@@ -718,7 +720,7 @@ impl Acquisition {
         let outage = if self.is_ttl_too_long(context) {
             Outage { since: self.round.sent_at(), last_seen_at: now }
         } else {
-            context.outage.on_round_without_quorum(self.round.sent_at(), now)
+            context.connectivity.on_round_without_quorum(self.round.sent_at(), now)
         };
 
         // The outage may concern only this call, for example if an ACL denies its key. Other calls then keep stopping

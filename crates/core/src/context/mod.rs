@@ -5,15 +5,16 @@
 //! the membership. [`CallContext`] borrows the engine's context for one step of one call, together with the platform.
 
 pub(crate) mod clients;
+pub(crate) mod connectivity;
 pub(crate) mod notifications;
 
 use alloc::sync::Arc;
-use core::ops::Range;
 use core::time::Duration;
 
 use crate::api::{ClientEvent, ClientEventKind};
 use crate::config::Config;
 use crate::context::clients::{ClientState, Clients};
+use crate::context::connectivity::Connectivity;
 use crate::context::notifications::Notifications;
 use crate::error::NodeError;
 use crate::id::{ChannelId, ClientId, WaiterId};
@@ -21,8 +22,6 @@ use crate::keys::{KeyMask, Keys};
 use crate::membership::record::MembershipRecord;
 use crate::membership::{MembershipTracker, probation};
 use crate::nodes::mask::NodeMask;
-use crate::nodes::outage::OutageClock;
-use crate::nodes::role::ConnectWait;
 use crate::nodes::round_rule::RoundRule;
 use crate::nodes::status::NodeChange;
 use crate::nodes::table::NodeTable;
@@ -36,7 +35,7 @@ use crate::redlock::context::{NO_SLOT, RedlockContext};
 use crate::redlock::replication::ReplicatedLock;
 use crate::redlock::tally::Tally;
 use crate::slab::SlotId;
-use crate::time::{Instant, is_due};
+use crate::time::Instant;
 
 /// Everything in an engine except the states and timers of its slots.
 ///
@@ -51,6 +50,7 @@ pub(crate) struct EngineContext {
 
     pub(crate) clients: Clients,
     pub(crate) notifications: Notifications,
+    pub(crate) connectivity: Connectivity,
 
     /// The waiters to add to remote queues. These requests must follow the step's releases, or a waiter would find the
     /// key held by its own failed round.
@@ -67,14 +67,6 @@ pub(crate) struct EngineContext {
 
     pub(crate) local_queues: LocalQueues,
     pub(crate) admission: Admission,
-
-    /// When this process began to connect to the nodes, or last began to reconnect because it had too few connections
-    /// for a quorum. `None` before the first step.
-    pub(crate) connecting_since: Option<Instant>,
-    /// The latest period in which a quorum was connected but did not vote, because its servers had just started and
-    /// holders could still be repairing their locks.
-    pub(crate) reclaim_period: Option<Range<Instant>>,
-    pub(crate) outage: OutageClock,
 }
 
 impl EngineContext {
@@ -92,9 +84,7 @@ impl EngineContext {
             pending_releases: Vec::new(),
             ticket_release_count: 0,
             local_queues: LocalQueues::default(),
-            connecting_since: None,
-            reclaim_period: None,
-            outage: OutageClock::default(),
+            connectivity: Connectivity::default(),
         }
     }
 
@@ -119,10 +109,10 @@ impl EngineContext {
         self.redlock.now = now.max(self.now());
     }
 
-    /// Sets the time for a step. The first step also starts the timeouts for the first connections.
+    /// Sets the time for a step.
     pub(crate) fn begin_step(&mut self, now: Instant) {
         self.advance_time(now);
-        self.connecting_since.get_or_insert(self.now());
+        self.connectivity.on_step(self.now());
     }
 
     /// Borrows this context for one step of `call`.
@@ -144,70 +134,10 @@ impl EngineContext {
         }
         tally
     }
-}
 
-// Waiting for connections.
-
-impl EngineContext {
-    /// Until when a first round waits for nodes that are still connecting, although a quorum can already vote. `None`
-    /// until the process begins to connect.
-    pub(crate) fn straggler_deadline(&self) -> Option<Instant> {
-        self.connecting_since.map(|since| since + self.config().node_timeout)
-    }
-
-    /// Until when calls wait for nodes to reconnect. `None` if the quorum needs no reconnect.
-    pub(crate) fn reconnect_deadline(&self) -> Option<Instant> {
-        if self.nodes().connect_wait() != ConnectWait::Reconnect {
-            return None;
-        }
-        self.connecting_since.map(|since| since + self.config().connect_timeout)
-    }
-
-    /// Whether this process has never had a quorum, but only because its first connections are still being made or the
-    /// servers are in their reclaim period.
-    pub(crate) fn is_first_connect_pending(&self) -> bool {
-        let is_in_time = self.connecting_since.is_some_and(|since| self.now() < since + self.config().connect_timeout);
-        let is_connecting = is_in_time && self.nodes().connect_wait() != ConnectWait::Over;
-
-        !self.nodes().has_had_quorum() && (is_connecting || self.nodes().is_quorum_briefly_quarantined())
-    }
-
-    /// Begins or updates [`Self::reclaim_period`] if a quorum is connected but waits for holders to repair their locks.
-    pub(crate) fn record_reclaim_period(&mut self) {
-        // The records may show that the period is long over.
-        if self.membership.is_awaiting_records() {
-            return;
-        }
-        let Some(end) = self.nodes().brief_quarantine_end(self.now()) else { return };
-
-        let start = match &self.reclaim_period {
-            Some(period) if self.now() <= period.end => period.start,
-            _ => self.now(),
-        };
-        self.reclaim_period = Some(start..end);
-    }
-
-    /// Notes whether the nodes' connections begin or end an outage. None begins while a node is still connecting.
-    pub(crate) fn record_reachability(&mut self) {
-        let RedlockContext { nodes, now, .. } = &self.redlock;
-
-        if nodes.is_quorum_reachable() {
-            self.outage.on_quorum_reachable(*now, nodes.voter_count() >= nodes.quorum);
-        } else if nodes.has_attempted_all_connects() {
-            self.outage.on_quorum_unreachable(*now);
-        }
-    }
-
-    /// Whether a call may begin its first round. That requires that no node is worth waiting for any longer, that the
-    /// reclaim period is over, and that no membership records are awaited.
+    /// Whether a call may begin its first round, which needs the nodes to have settled and their records to have arrived.
     pub(crate) fn is_ready_for_rounds(&self) -> bool {
-        let is_connected = match self.nodes().connect_wait() {
-            ConnectWait::Over => true,
-            ConnectWait::Stragglers => is_due(self.straggler_deadline(), self.now()),
-            ConnectWait::FirstQuorum | ConnectWait::Reconnect => false,
-        };
-
-        is_connected && !self.nodes().is_quorum_briefly_quarantined() && !self.membership.is_awaiting_records()
+        self.connectivity.is_settled(&self.redlock) && !self.membership.is_awaiting_records()
     }
 }
 

@@ -477,7 +477,7 @@ impl Engine {
         // Fail fast if the outage has already lasted longer than this call would wait, since the nodes are then
         // unlikely to return in time.
         let requested_wait = params.retry.wait;
-        if let Some(since) = self.context.outage.unreachable_since()
+        if let Some(since) = self.context.connectivity.unreachable_since()
             && self.context.now() > since + params.retry.outage_wait
             && self.context.nodes().has_attempted_all_connects()
         {

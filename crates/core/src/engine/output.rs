@@ -49,7 +49,7 @@ impl Engine {
 
     /// Whether too few nodes are reachable for a quorum.
     pub fn is_unavailable(&self) -> bool {
-        self.context.outage.unreachable_since().is_some()
+        self.context.connectivity.unreachable_since().is_some()
     }
 
     /// Whether the client has events or node changes to take, or owes the engine a heartbeat.
