@@ -472,7 +472,7 @@ export const mutants = {
   ],
   IntentLockLeaked: [
     'An intent lock is not released when its call ends.',
-    ['acquire/intent.rs', 'context.pending_releases.push(OrphanedLock { lock, origin_round: None });', ''],
+    ['acquire/intent.rs', 'context.pending.release(lock);', ''],
   ],
   IntentLockRefusesAll: [
     'An intent lock also refuses the requests of existing shared holders.',
@@ -485,7 +485,7 @@ export const mutants = {
   GivesUpSilently: [
     'A waiter that gives up just as it is notified does not pass the notification on.',
     ['acquire/remote_wait.rs', 'self.notify_heads(context, params, handle, Some(call));', ''],
-    ['engine/notifications.rs', 'self.context.pending_notifies.push(task);', ''],
+    ['engine/notifications.rs', 'self.context.pending.notify(task);', ''],
   ],
   NotifiedWaiterUnwatched: [
     'Nobody checks whether the waiter that a release has notified acquires the lock.',

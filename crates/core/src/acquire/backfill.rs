@@ -19,7 +19,7 @@ use core::time::Duration;
 
 use super::{Acquisition, Phase};
 use crate::api::AcquireParams;
-use crate::context::{CallContext, EngineContext, OrphanedLock};
+use crate::context::{CallContext, EngineContext};
 use crate::keys::KeyMask;
 use crate::prelude::*;
 use crate::redlock::replication::ReplicatedLock;
@@ -117,18 +117,20 @@ impl Acquisition {
 
     /// Releases the keys that the call has kept, and has the nodes notify their next waiters.
     pub(crate) fn give_back_keys(&mut self, context: &mut EngineContext) {
-        self.release_kept_keys(context, None);
+        if let Some(lock) = self.take_kept_keys() {
+            context.pending.release(lock);
+        }
     }
 
     /// Releases the keys that the call has kept without a notification, because its next round takes them again.
     pub(crate) fn free_keys_for_round(&mut self, context: &mut EngineContext, call: SlotId) {
-        self.release_kept_keys(context, Some((call, self.rounds)));
+        if let Some(lock) = self.take_kept_keys() {
+            context.pending.release_round(lock, call, self.rounds);
+        }
     }
 
-    fn release_kept_keys(&mut self, context: &mut EngineContext, origin_round: Option<(SlotId, u32)>) {
-        if let Some(lock) = self.variations.backfill.as_mut().and_then(|backfill| backfill.kept.take()) {
-            context.pending_releases.push(OrphanedLock { lock: *lock, origin_round });
-        }
+    fn take_kept_keys(&mut self) -> Option<ReplicatedLock> {
+        self.variations.backfill.as_mut()?.kept.take().map(|lock| *lock)
     }
 
     /// Lets others pass if the call's turn is over, or begins its next turn. The waiters that may then be eligible are

@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use crate::context::{CallContext, EngineContext, OrphanedLock};
+use crate::context::{CallContext, EngineContext};
 use crate::id::is_shared_value;
 use crate::key_layout::INTENT_SUFFIX;
 use crate::keys::Keys;
@@ -63,7 +63,7 @@ impl IntentLock {
 
     pub(super) fn release(&mut self, context: &mut EngineContext) {
         while let Some((_, lock)) = self.locks.pop_first() {
-            context.pending_releases.push(OrphanedLock { lock, origin_round: None });
+            context.pending.release(lock);
         }
     }
 }

@@ -69,7 +69,7 @@ use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
 use self::waiting::Retries;
 use crate::api::{AcquireFailure, AcquireParams, LocalBlocker};
-use crate::context::{CallContext, EngineContext, OrphanedLock};
+use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
 use crate::id::ClientId;
@@ -623,7 +623,7 @@ impl Acquisition {
 
         if let Some(mut lock) = self.round.abort() {
             self.keep_earlier_keys(context, &mut lock);
-            context.common.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
+            context.common.pending.release_round(lock, call, self.rounds);
         }
         if self.was_refused() {
             self.contended = true;
@@ -665,7 +665,7 @@ impl Acquisition {
     /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
     pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotId) {
         if let Some(lock) = self.round.abort() {
-            context.pending_releases.push(OrphanedLock { lock, origin_round: Some((call, self.rounds)) });
+            context.pending.release_round(lock, call, self.rounds);
         }
     }
 

@@ -205,7 +205,7 @@ impl RemoteWait {
             let old_id = self.waiter_id(context.common, node, context.call);
             for (_, keys) in self.list_queues(context.common, params, handle) {
                 let task = NotifyTask::notify_head(context.now(), node, keys, Some(old_id));
-                context.common.replaced_entries.push(task);
+                context.common.pending.remove_replaced_entry(task);
             }
         }
         self.entries.marks = marks;
@@ -243,7 +243,7 @@ impl RemoteWait {
             for node in self.nodes_to_use(context.common, queue_node).iter() {
                 self.entries.nodes.insert(node);
                 let waiter = self.waiter_id(context.common, node, context.call);
-                context.common.pending_enqueues.push(PendingEnqueue {
+                context.common.pending.enqueue(PendingEnqueue {
                     call: context.call,
                     node,
                     waiter,
@@ -331,7 +331,7 @@ impl RemoteWait {
 
     fn notify_head(&self, context: &mut EngineContext, node: usize, keys: Keys, leaving: Option<SlotId>) {
         let waiter = leaving.map(|call| self.waiter_id(context, node, call));
-        context.pending_notifies.push(NotifyTask::notify_head(context.now(), node, keys, waiter));
+        context.pending.notify(NotifyTask::notify_head(context.now(), node, keys, waiter));
     }
 
     /// Begins a poll of the queues, because the key may be free although no notification has come. The caller enqueues

@@ -8,7 +8,7 @@
 use super::Acquisition;
 use crate::api::{AcquireParams, Overtime};
 use crate::config::RetryPolicy;
-use crate::context::{EngineContext, OrphanedLock};
+use crate::context::EngineContext;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::round_rule::RoundRule;
 use crate::redlock::lease::QuorumLease;
@@ -43,12 +43,12 @@ impl Acquisition {
     /// vote on the key for as long as the ticket lasts, and the release log does the same for a promoted replica.
     pub(super) fn release_ticket(&self, context: &mut EngineContext, lease: &QuorumLease) {
         let Some(mut ticket) = self.params.ticket else { return };
-        if context.ticket_release_count >= MAX_LASTING_RELEASES {
+        if context.pending.ticket_release_count() >= MAX_LASTING_RELEASES {
             ticket.ttl = ticket.ttl.min(self.params.ttl);
         }
 
         let all_nodes = NodeMask::all(context.nodes().len());
         let lock = lease.lock().for_ticket(&mut context.redlock, ticket, all_nodes);
-        context.pending_releases.push(OrphanedLock { lock, origin_round: None });
+        context.pending.release(lock);
     }
 }

@@ -1,12 +1,14 @@
 //! The state that all slots of an engine share.
 //!
 //! There are three contexts, each of which contains the previous one. [`RedlockContext`] has what the algorithm needs:
-//! the configuration, the time, the nodes and the outgoing requests. [`EngineContext`] adds the clients, the queues and
-//! the membership. [`CallContext`] borrows the engine's context for one step of one call, together with the platform.
+//! the configuration, the time, the nodes and the outgoing requests. [`EngineContext`] adds the queues, the membership,
+//! and the parts in this directory: the [`clients`], the [`notifications`], the [`connectivity`] and the [`pending`] work.
+//! [`CallContext`] borrows the engine's context for one step of one call, together with the platform.
 
 pub(crate) mod clients;
 pub(crate) mod connectivity;
 pub(crate) mod notifications;
+pub(crate) mod pending;
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -16,6 +18,7 @@ use crate::config::Config;
 use crate::context::clients::{ClientState, Clients};
 use crate::context::connectivity::Connectivity;
 use crate::context::notifications::Notifications;
+use crate::context::pending::PendingWork;
 use crate::error::NodeError;
 use crate::id::{ChannelId, ClientId, WaiterId};
 use crate::keys::{KeyMask, Keys};
@@ -30,7 +33,7 @@ use crate::prelude::*;
 use crate::protocol::{Command, RequestKind, RequestMeta};
 use crate::queue::admission::Admission;
 use crate::queue::local::LocalQueues;
-use crate::queue::remote::{NotifyTask, PendingEnqueue, queue_node};
+use crate::queue::remote::{NotifyTask, queue_node};
 use crate::redlock::context::{NO_SLOT, RedlockContext};
 use crate::redlock::replication::ReplicatedLock;
 use crate::redlock::tally::Tally;
@@ -41,48 +44,29 @@ use crate::time::Instant;
 ///
 /// The engine lends this context to the acquisition, lease or release that is handling an event. Such a state machine
 /// cannot reach other slots. It queues requests and client events here, which the engine's owner takes after the step,
-/// and it defers further work to the `pending_*` lists, which [`Engine::run_pending`](crate::Engine::run_pending)
+/// and it defers further work to [`PendingWork`], which [`Engine::run_pending`](crate::Engine::run_pending)
 /// drains before the step ends.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct EngineContext {
     pub(crate) redlock: RedlockContext,
     pub(crate) membership: MembershipTracker,
-
+    pub(crate) local_queues: LocalQueues,
+    pub(crate) admission: Admission,
     pub(crate) clients: Clients,
     pub(crate) notifications: Notifications,
     pub(crate) connectivity: Connectivity,
-
-    /// The waiters to add to remote queues. These requests must follow the step's releases, or a waiter would find the
-    /// key held by its own failed round.
-    pub(crate) pending_enqueues: Vec<PendingEnqueue>,
-    /// The notification tasks that have no slot yet.
-    pub(crate) pending_notifies: Vec<NotifyTask>,
-    /// The tasks that remove an entry which a pending enqueue replaces. They must follow that enqueue, or the node
-    /// would notify the waiter behind the entry in between.
-    pub(crate) replaced_entries: Vec<NotifyTask>,
-    /// The locks whose release has not begun yet.
-    pub(crate) pending_releases: Vec<OrphanedLock>,
-    /// How many releases of tickets have begun, and not ended yet.
-    pub(crate) ticket_release_count: usize,
-
-    pub(crate) local_queues: LocalQueues,
-    pub(crate) admission: Admission,
+    pub(crate) pending: PendingWork,
 }
 
 impl EngineContext {
     pub(crate) fn new(config: Config) -> Self {
-        let node_count = config.node_count;
         Self {
             membership: MembershipTracker::new(&config),
             admission: Admission::new(config.initial_window, config.node_timeout),
+            notifications: Notifications::new(config.node_count),
             redlock: RedlockContext::new(config),
             clients: Clients::default(),
-            notifications: Notifications::new(node_count),
-            pending_enqueues: Vec::new(),
-            pending_notifies: Vec::new(),
-            replaced_entries: Vec::new(),
-            pending_releases: Vec::new(),
-            ticket_release_count: 0,
+            pending: PendingWork::default(),
             local_queues: LocalQueues::default(),
             connectivity: Connectivity::default(),
         }
@@ -295,17 +279,8 @@ impl EngineContext {
     /// Watches a waiter that has known since `since` that `key` is free. If that waiter does not acquire the key in
     /// time, it is skipped and the next waiter is notified.
     pub(crate) fn watch_notified_waiter(&mut self, node: usize, key: Arc<str>, waiter: WaiterId, since: Instant) {
-        self.pending_notifies.push(NotifyTask::watch(self.nodes(), node, key, waiter, since));
+        self.pending.notify(NotifyTask::watch(self.nodes(), node, key, waiter, since));
     }
-}
-
-/// A lock that no call wants any more, but whose keys the nodes may still have.
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct OrphanedLock {
-    pub(crate) lock: ReplicatedLock,
-    /// If the lock comes from a failed or aborted round: the call and the number of that round. Late votes are still
-    /// passed on to that call.
-    pub(crate) origin_round: Option<(SlotId, u32)>,
 }
 
 /// What one step of one call may use: the engine's context, the platform, and the call's own slot.

@@ -35,7 +35,7 @@ use crate::api::{
 };
 use crate::config::{Config, RetryPolicy};
 use crate::context::clients::ClientState;
-use crate::context::{CallContext, EngineContext, OrphanedLock};
+use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 use crate::engine::connect::ConnectCall;
 use crate::engine::inspect::Inspection;
@@ -731,14 +731,7 @@ impl Engine {
     fn drop_lease(&mut self, lock: SlotId) {
         if let Some(lease) = self.take_lease(lock) {
             let lock = lease.quorum_lease.into_lock(&self.context.redlock);
-            self.context.pending_releases.push(OrphanedLock { lock, origin_round: None });
-        }
-    }
-
-    /// Begins the scheduled background releases. On each connection, they follow the requests that they undo.
-    fn start_pending_releases(&mut self) {
-        while let Some(orphan) = self.context.pending_releases.pop() {
-            self.begin_release(Release::new(orphan));
+            self.context.pending.release(lock);
         }
     }
 
@@ -749,7 +742,7 @@ impl Engine {
             "a lock is released only once, and only after its lease has ended"
         );
 
-        self.context.ticket_release_count += usize::from(release.is_for_ticket());
+        self.context.pending.on_release_begun(&release.lock);
         self.slots.insert(lock, SlotState::Release(Box::new(release)));
         self.step_release(lock, Release::start);
     }
@@ -762,7 +755,7 @@ impl Engine {
         self.timers.set(lock.slot, release.timer());
 
         if release.is_done() {
-            self.context.ticket_release_count -= usize::from(release.is_for_ticket());
+            self.context.pending.on_release_ended(&release.lock);
             self.free(lock);
         }
     }

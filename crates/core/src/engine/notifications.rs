@@ -70,7 +70,7 @@ impl Engine {
         }
 
         let task = NotifyTask::notify_head(self.context.now(), node, Keys::One(key), Some(waiter));
-        self.context.pending_notifies.push(task);
+        self.context.pending.notify(task);
 
         // The call may still be waiting for another permit, and then has to enqueue again.
         self.step_acquisition(platform, call, Acquisition::delay_enqueue);

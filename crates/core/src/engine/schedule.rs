@@ -4,7 +4,9 @@
 //! then sends those requests, and starts the waiters as far as their local queues and the admission window allow.
 
 use crate::acquire::Acquisition;
+use crate::context::pending::Work;
 use crate::engine::{Engine, SlotState};
+use crate::held::release::Release;
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::queue::admission::RoundId;
@@ -22,8 +24,13 @@ impl Engine {
         // A waiter that fails at once makes the next waiter runnable. Recursion could therefore get as deep as a queue
         // is long.
         loop {
-            self.start_pending_releases();
-            self.flush_queue_commands();
+            while let Some(work) = self.context.pending.next() {
+                match work {
+                    Work::Release(orphan) => self.begin_release(Release::new(orphan)),
+                    Work::Notify(task) => self.start_notify_task(task),
+                    Work::Enqueue(enqueue) => enqueue.send(&mut self.context.redlock),
+                }
+            }
 
             if let Some(call) = self.runnable.pop() {
                 self.start_or_enqueue(platform, call);
@@ -32,23 +39,6 @@ impl Engine {
             } else {
                 return;
             }
-        }
-    }
-
-    /// Starts the pending notification tasks, and sends the pending enqueues.
-    fn flush_queue_commands(&mut self) {
-        debug_assert!(self.context.pending_releases.is_empty(), "releases must precede the requests for remote queues");
-
-        while let Some(task) = self.context.pending_notifies.pop() {
-            self.start_notify_task(task);
-        }
-
-        // Enqueues come next, because a task above may dequeue a waiter that now enqueues itself again.
-        for enqueue in core::mem::take(&mut self.context.pending_enqueues) {
-            enqueue.send(&mut self.context.redlock);
-        }
-        while let Some(task) = self.context.replaced_entries.pop() {
-            self.start_notify_task(task);
         }
     }
 
@@ -128,7 +118,9 @@ impl Engine {
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
             acquisition.free_keys_for_round(&mut self.context, call);
         }
-        self.start_pending_releases();
+        while let Some(orphan) = self.context.pending.next_release() {
+            self.begin_release(Release::new(orphan));
+        }
         self.step_acquisition(platform, call, Acquisition::begin_round);
     }
 

@@ -5,7 +5,8 @@
 //! the holder learns that the lock was lost before its release.
 
 use crate::api::{ClientEventKind, LossReason, ReleaseResult};
-use crate::context::{EngineContext, OrphanedLock};
+use crate::context::EngineContext;
+use crate::context::pending::OrphanedLock;
 use crate::debug_log::log_call;
 use crate::id::WaiterId;
 use crate::key_layout::INTENT_SUFFIX;

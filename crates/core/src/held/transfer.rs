@@ -20,7 +20,7 @@
 //! also assumes that no node executes both a failed acquire or repair and a failed swap after the lock has expired.
 
 use crate::api::{FailureReport, ReleaseResult, Ticket, VoteReport};
-use crate::context::{EngineContext, OrphanedLock};
+use crate::context::EngineContext;
 use crate::error::{NodeError, NodeErrorKind};
 use crate::held::release::{raise_missing_fences, report_missing_keys, report_result};
 use crate::nodes::mask::NodeMask;
@@ -172,6 +172,7 @@ impl Transfer {
         }
 
         // The last one goes first, so the key is free by the time that the lock's release notifies a waiter.
-        context.pending_releases.extend([lock, ticket].map(|lock| OrphanedLock { lock, origin_round: None }));
+        context.pending.release(lock);
+        context.pending.release(ticket);
     }
 }

@@ -369,7 +369,7 @@ fn the_releases_of_used_tickets_do_not_pile_up_while_a_node_is_down() {
 
     fixture.report_up(2);
     fixture.settle();
-    assert_eq!((fixture.engine.resource_counts(), fixture.engine.context.ticket_release_count), ((0, 0), 0));
+    assert_eq!((fixture.engine.resource_counts(), fixture.engine.context.pending.ticket_release_count()), ((0, 0), 0));
 }
 
 #[test]
