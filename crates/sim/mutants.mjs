@@ -643,7 +643,7 @@ export const mutants = {
       'engine/transfer.rs',
       '!self.find_lease(call).is_some_and(|lease| lease.is_valid(self.context.now()))',
       `!self.find_lease(call).is_some_and(|lease| lease.is_valid(self.context.now()))
-        || self.context.client(call).waiting > 0`,
+        || self.context.redlock.slots.client(call).is_some_and(|client| self.waiting(client) > 0)`,
     ],
   ],
   ReceiverHandsOver: [

@@ -149,10 +149,6 @@ pub struct Counters {
 #[derive(Clone, Debug)]
 pub(crate) struct ClientState {
     pub(crate) counters: Counters,
-    /// The number of locks that the client has accepted, and has neither lost nor finished with.
-    pub(crate) held: usize,
-    /// The number of acquire calls that have no grant at present.
-    pub(crate) waiting: usize,
 
     /// The events that the client has not collected yet, oldest first.
     events: VecDeque<ClientEvent>,
@@ -202,8 +198,6 @@ impl ClientState {
     fn empty(now: Instant) -> Self {
         Self {
             counters: Counters::default(),
-            held: 0,
-            waiting: 0,
             events: VecDeque::new(),
             node_changes: VecDeque::new(),
             last_heartbeat: now,
@@ -255,8 +249,6 @@ impl core::hash::Hash for ClientState {
             // These follow from `key_prefix`.
             record_key: _,
             mark_key: _,
-            held,
-            waiting,
             events,
             node_changes,
             heartbeat_requested_at,
@@ -268,7 +260,7 @@ impl core::hash::Hash for ClientState {
             nodes_sent_grant_mark,
         } = self;
 
-        (held, waiting, events, node_changes, is_closed, key_prefix, nodes_sent_grant_mark).hash(state);
+        (events, node_changes, is_closed, key_prefix, nodes_sent_grant_mark).hash(state);
         (heartbeat_requested_at, suspended, wants_heartbeat, is_wake_requested).hash(state);
     }
 }

@@ -488,7 +488,6 @@ impl Engine {
         self.context.sync_membership();
         self.resume_acquisitions_if_ready(platform);
 
-        self.context.client(call).waiting += 1;
         let client = self.context.redlock.slots.client(call).expect("a call that is not over has a client");
         let mut acquisition = Box::new(Acquisition::new(params, client, &mut self.context));
         if !requested_wait.is_zero() {
@@ -574,7 +573,6 @@ impl Engine {
         let now = self.context.now();
         let votes = || report_votes(&quorum_lease.lock().tally, now);
         log_call!(call, &acquisition.params.keys, Acquired { round: acquisition.rounds, votes: &votes() });
-        self.context.client(call).waiting -= 1;
 
         let was_queued_remotely = acquisition.is_queued_remotely();
         let is_uncontended_shared = acquisition.queues.mode.is_shared() && !acquisition.contended;
@@ -606,7 +604,6 @@ impl Engine {
         let Some(failed) = self.end_acquisition(call, SlotState::Acquiring(Box::new(next))) else { return };
         self.dequeue_local(call, &failed);
 
-        self.context.client(call).waiting += 1;
         self.timers.set(call.slot, timer);
     }
 
@@ -661,8 +658,6 @@ impl Engine {
         acquisition.give_back_keys(&mut self.context);
         acquisition.dequeue_remote(&mut self.context, call);
 
-        // A call stops counting as waiting when it gets its grant.
-        self.context.client(call).waiting -= usize::from(acquisition.granted_lock().is_none());
         self.timers.cancel(call.slot);
         Some(acquisition)
     }

@@ -98,7 +98,6 @@ impl Engine {
             let tally = lease.quorum_lease.lock().tally.clone();
             self.drop_lease(lock);
 
-            self.context.client(call).waiting += 1;
             self.requeue_front(call);
             self.step_acquisition(platform, call, |acquisition, context| acquisition.on_grant_expired(context, tally));
             self.run_pending(platform);

@@ -49,9 +49,6 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 ///   engine releases it once the ttl has passed.
 /// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
 ///   stays in its slot until the holder releases it, because the holder may still be working.
-///
-/// [`ClientState::held`](crate::context::clients::ClientState::held) counts exactly the leases in the held state, so each
-/// transition into or out of that state must adjust the count once.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LocalLease {
     pub(crate) quorum_lease: QuorumLease,
@@ -125,10 +122,7 @@ impl LocalLease {
         debug_assert!(self.is_valid(context.now()), "only a valid grant may reach JavaScript");
         debug_assert_eq!(self.holder, context.call, "only the holder accepts a grant");
 
-        let client = context.client();
-        client.held += 1;
-        client.counters.acquired += 1;
-
+        context.client().counters.acquired += 1;
         self.is_accepted = true;
         if self.quorum_lease.lock().hold_until.is_some() {
             self.quorum_lease.set_hold_until(Some(context.now() + self.quorum_lease.ttl()));
@@ -223,9 +217,7 @@ impl LocalLease {
             return;
         }
 
-        let client = context.client();
-        client.held -= 1;
-        client.counters.lost += 1;
+        context.client().counters.lost += 1;
 
         if self.quorum_lease.has_manual_extension() {
             context.emit(ClientEventKind::ExtendFailed);
@@ -273,7 +265,6 @@ impl LocalLease {
 
     /// The holder is done with a lock that it has not lost.
     fn stop_holding(&self, context: &mut CallContext<'_>) {
-        context.client().held -= 1;
         if self.quorum_lease.has_manual_extension() {
             context.emit(ClientEventKind::ExtendFailed);
         }
