@@ -567,30 +567,30 @@ export const mutants = {
   ],
   NeverBackfills: [
     'A call that is blocked on one key holds up its other keys for its whole wait.',
-    ['acquire/backfill.rs', 'now >= backfill.turn_end', 'false'],
+    ['acquire/backfill.rs', 'now >= backfill.period_end', 'false'],
   ],
   BackfillsOnlyLocally: [
     'A call holds up its other keys for its whole wait if the blocking key is held by another process.',
     ['acquire/backfill.rs', 'awaited - self.queues.left', 'KeyMask::NONE'],
   ],
-  KeepsKeysAfterTurn: [
+  KeepsKeysAfterPeriod: [
     'A call for several keys keeps those that it has reached on the nodes for its whole wait.',
-    ['acquire/backfill.rs', 'turn_end.is_none()', 'false'],
+    ['acquire/backfill.rs', 'period_end.is_none()', 'false'],
   ],
   KeepsNoKeys: [
     'A call for several keys keeps its position only in its own process.',
-    ['acquire/backfill.rs', 'turn_end.is_none()', 'true'],
+    ['acquire/backfill.rs', 'period_end.is_none()', 'true'],
   ],
   BackfillDelayStays: [
-    'A call for several keys lets others pass after the same short delay, however many turns it has missed.',
-    ['acquire/backfill.rs', 'backfill.turn_length *= TURN_GROWTH;', ''],
+    'A call for several keys lets others pass after the same short delay, however many priority periods it has had.',
+    ['acquire/backfill.rs', 'backfill.period_length *= PERIOD_GROWTH;', ''],
   ],
   OvertakenWaiterStays: [
     'A waiter that has been overtaken stays in the queue of a single node, which its rivals may not use.',
     [
       'acquire/remote_wait.rs',
-      'self.turn = if was_notified { Turn::Taken } else { Turn::Awaited };',
-      'self.turn = Turn::Awaited;',
+      'self.offer = if was_notified { Offer::Taken } else { Offer::Awaited };',
+      'self.offer = Offer::Awaited;',
     ],
   ],
   CutOffWaiterIgnored: [

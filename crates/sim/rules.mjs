@@ -50,7 +50,7 @@ export const rules = {
     'A contended key stays free for at most 25 ms or 4 round trips, and as long again for each process that pauses or dies. A blocked event loop may delay the next holder by 350 ms.',
   free_keys_stay_usable:
     'A call for several keys that waits for a long holder of one of them holds up calls for the others for less than two seconds.',
-  several_keys_get_turn:
+  several_keys_are_served:
     'A call for several keys does not starve behind steady calls for its single keys, in whichever processes they are.',
   burst_is_served: 'A burst of calls that slow servers can handle within half of its wait is served in full.',
   no_lost_rounds: 'A round that cannot win, because too many nodes are down, is not sent to the healthy ones.',

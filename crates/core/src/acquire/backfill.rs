@@ -5,15 +5,15 @@
 //! of fairness, and this module limits it. Batch schedulers face the same choice when a large job waits, and call it
 //! backfilling if small jobs may use the idle processors meanwhile.
 //!
-//! 1. During its *turn*, the call keeps what it has reached: its position in all local queues and, on the nodes, the keys
-//!    that sort before the one for which it waits. It waits only for a later key than those it keeps, so calls cannot
-//!    deadlock. Its first turn lasts [`FIRST_TURN`].
-//! 2. After its turn, it gives those keys back, and stays only in the queues of the keys that block it. It leaves each
-//!    of these when it reaches the head, and later calls pass it there.
-//! 3. Once none of the remaining keys blocks it, it returns to its old position in all queues, and has a longer turn.
+//! 1. During its *priority period*, the call keeps what it has reached: its position in all local queues and, on the nodes,
+//!    the keys that sort before the one for which it waits. It waits only for a later key than those it keeps, so calls
+//!    cannot deadlock. The first such period lasts [`FIRST_PERIOD`].
+//! 2. After that, it gives those keys back, and stays only in the queues of the keys that block it. It leaves each of these
+//!    when it reaches the head, and later calls pass it there.
+//! 3. Once none of the remaining keys blocks it, it returns to its old position in all queues, for a longer period.
 //!
-//! The turns grow until one outlasts the holders in between, so the call cannot starve. Kept keys only keep rivals out:
-//! the call gets its lock from an ordinary round for all its keys.
+//! The periods grow until one outlasts the holders in between, so the call gets its keys if its wait is long enough. Kept
+//! keys only keep rivals out: the call gets its lock from an ordinary round for all its keys.
 
 use core::time::Duration;
 
@@ -27,16 +27,16 @@ use crate::redlock::tally::VoteResult;
 use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
-const FIRST_TURN: Duration = Duration::from_millis(100);
-/// By this factor each turn is longer than the last. A turn that is too short costs the call another holder's time, so
-/// the turns have to reach the time of a slow request soon.
-const TURN_GROWTH: u32 = 4;
+const FIRST_PERIOD: Duration = Duration::from_millis(100);
+/// By this factor each priority period is longer than the last. One that is too short costs the call another holder's time,
+/// so the periods have to reach the time of a slow request soon.
+const PERIOD_GROWTH: u32 = 4;
 
 /// The state of a waiter for several keys. Its `QueueHandle` knows which queues it has left.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Backfill {
-    turn_length: Duration,
-    turn_end: Instant,
+    period_length: Duration,
+    period_end: Instant,
     /// The index of the key for which the call waits on the nodes, if its last round was refused.
     awaited_key: Option<usize>,
     /// The part of the last round's lock that has not been released.
@@ -47,8 +47,8 @@ impl Backfill {
     pub(super) fn new(params: &AcquireParams, now: Instant) -> Option<Self> {
         let waits_for_several_keys = !params.retry.wait.is_zero() && params.keys.single().is_none();
         waits_for_several_keys.then(|| Self {
-            turn_length: FIRST_TURN,
-            turn_end: now + FIRST_TURN,
+            period_length: FIRST_PERIOD,
+            period_end: now + FIRST_PERIOD,
             awaited_key: None,
             kept: None,
         })
@@ -78,7 +78,7 @@ impl Acquisition {
             && (0..self.choose_awaited_key(quorum).unwrap_or(0)).any(is_undecided)
     }
 
-    /// A key whose queue the call has left must not begin a new turn while another key still blocks it.
+    /// A key whose queue the call has left must not begin a new priority period while another key still blocks it.
     fn choose_awaited_key(&self, quorum: usize) -> Option<usize> {
         let blocking = self.round.tally().blocking_keys(quorum);
         (blocking - self.queues.left).iter().chain(blocking.iter()).next()
@@ -133,8 +133,8 @@ impl Acquisition {
         self.variations.backfill.as_mut()?.kept.take().map(|lock| *lock)
     }
 
-    /// Lets others pass if the call's turn is over, or begins its next turn. The waiters that may then be eligible are
-    /// added to `runnable`. Returns when the call is due next, whether for this method or for a tick.
+    /// Lets others pass if the call's priority period is over, or begins the next. The waiters that may then be eligible
+    /// are added to `runnable`. Returns when the call is due next, whether for this method or for a tick.
     pub(crate) fn update_backfill(
         &mut self,
         context: &mut EngineContext,
@@ -145,7 +145,7 @@ impl Acquisition {
         let is_asleep = self.is_asleep();
         let Some(backfill) = &mut self.variations.backfill else { return self.timer() };
 
-        if now >= backfill.turn_end {
+        if now >= backfill.period_end {
             let awaited = backfill.awaited_key.filter(|_| is_asleep).map_or(KeyMask::NONE, KeyMask::only);
             let blocking = context.local_queues.blocking_keys(call, &self.queues) | (awaited - self.queues.left);
 
@@ -153,15 +153,15 @@ impl Acquisition {
                 context.local_queues.leave(call, &mut self.queues, self.params.keys.mask() - blocking, runnable);
             } else if !self.queues.left.is_empty() {
                 context.local_queues.rejoin(call, &mut self.queues);
-                backfill.turn_length *= TURN_GROWTH;
-                backfill.turn_end = now + backfill.turn_length;
+                backfill.period_length *= PERIOD_GROWTH;
+                backfill.period_end = now + backfill.period_length;
             }
         }
 
-        let turn_end = Some(backfill.turn_end).filter(|at| now < *at);
-        if turn_end.is_none() {
+        let period_end = Some(backfill.period_end).filter(|at| now < *at);
+        if period_end.is_none() {
             self.give_back_keys(context);
         }
-        earliest([self.timer(), turn_end])
+        earliest([self.timer(), period_end])
     }
 }

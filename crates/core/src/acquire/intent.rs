@@ -55,7 +55,7 @@ impl IntentLock {
             });
         }
 
-        // A key whose readers have left stays closed, or readers could starve the call by taking turns on its keys.
+        // A key whose readers have left stays closed, or readers could starve the call by alternating between its keys.
         for lock in self.locks.values_mut() {
             lock.acquire(&mut context.common.redlock, node);
         }

@@ -44,7 +44,7 @@ pub(super) struct RemoteWait {
     waiting_since: Instant,
     entries: Entries,
     position: Position,
-    turn: Turn,
+    offer: Offer,
     /// How long a waiter of another process, which may be ahead of this call, has said that it needs to react.
     rival_reaction_time: Duration,
     /// How many times in a row the call was next but failed, because votes were split.
@@ -79,30 +79,30 @@ enum Position {
     Skipped,
 }
 
-/// Whether the call may take the key. It goes from `Awaited` through `Offered` to `Taken`, and again after each round.
+/// Whether the call may take the key. It goes from `Awaited` through `Open` to `Taken`, and again after each round.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Turn {
+enum Offer {
     /// The call has not been notified, and neither had it been when its last round began.
     Awaited,
     /// A node has reported that the call may take the key: with a notification, in its reply to an enqueue, or by
     /// notifying the delegate that this call follows. `by` has those nodes for each key, and may lack the last keys.
-    Offered { by: Vec<NodeMask> },
+    Open { by: Vec<NodeMask> },
     /// The last round began with an offer, and has used it up.
     Taken,
 }
 
-impl Turn {
-    /// Makes this an offer if it is none yet, and returns the nodes that have made it.
-    fn offer(&mut self) -> &mut Vec<NodeMask> {
-        if let Self::Offered { by } = self {
+impl Offer {
+    /// Opens the offer if it is not open yet, and returns the nodes that have made it.
+    fn open(&mut self) -> &mut Vec<NodeMask> {
+        if let Self::Open { by } = self {
             return by;
         }
-        *self = Self::Offered { by: Vec::new() };
-        self.offer()
+        *self = Self::Open { by: Vec::new() };
+        self.open()
     }
 
-    fn count_offers(&self, key_index: usize) -> usize {
-        let Self::Offered { by } = self else { return 0 };
+    fn count_nodes(&self, key_index: usize) -> usize {
+        let Self::Open { by } = self else { return 0 };
         by.get(key_index).map_or(0, |nodes| nodes.len())
     }
 }
@@ -120,7 +120,7 @@ impl RemoteWait {
                 marks: WaiterMarks::default(),
             },
             position: Position::Unknown,
-            turn: Turn::Awaited,
+            offer: Offer::Awaited,
             rival_reaction_time: Duration::ZERO,
             split_votes: 0,
         }
@@ -131,7 +131,7 @@ impl RemoteWait {
     }
 
     pub(super) fn was_notified(&self) -> bool {
-        matches!(self.turn, Turn::Offered { .. })
+        matches!(self.offer, Offer::Open { .. })
     }
 
     /// Whether a node has reported that the call cannot have the key yet.
@@ -167,29 +167,29 @@ impl RemoteWait {
 
     /// Counts the call as notified, because its delegate has got the lock.
     pub(super) fn inherit_notification(&mut self) {
-        self.turn.offer();
+        self.offer.open();
     }
 
     pub(super) fn forget_notification(&mut self) {
-        self.turn = Turn::Awaited;
+        self.offer = Offer::Awaited;
     }
 
     /// A round begins, which uses up the notification and outdates the position. Returns whether the call was notified.
     pub(super) fn on_round_begun(&mut self) -> bool {
         let was_notified = self.was_notified();
         self.position = Position::Unknown;
-        self.turn = if was_notified { Turn::Taken } else { Turn::Awaited };
+        self.offer = if was_notified { Offer::Taken } else { Offer::Awaited };
         was_notified
     }
 
-    /// A node has refused the call's round. If it was the call's turn, the call has been overtaken.
+    /// A node has refused the call's round. If that round began with an offer, the call has been overtaken.
     pub(super) fn on_round_refused(
         &mut self,
         context: &mut CallContext<'_>,
         params: &AcquireParams,
         handle: &QueueHandle,
     ) {
-        if self.turn != Turn::Taken {
+        if self.offer != Offer::Taken {
             return;
         }
         self.entries.uses_all_nodes = true;
@@ -378,28 +378,28 @@ impl RemoteWait {
         self.split_votes = if had_granted { self.split_votes + 1 } else { 0 };
         let factor = if had_granted { 2u32.pow(self.split_votes.min(MAX_SPLIT_VOTE_BACKOFF_EXP)) } else { 0 };
         let backoff = MIN_RETRY_DELAY * factor;
-        backoff.max(self.record_turn(context, node, key_index))
+        backoff.max(self.record_offer(context, node, key_index))
     }
 
     /// A node has notified the call. Returns the delay before the next round.
     pub(super) fn on_notified(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
         self.split_votes = 0;
-        self.record_turn(context, node, key_index)
+        self.record_offer(context, node, key_index)
     }
 
-    /// Records that it is the call's turn for a key on `node`, and returns how long the call should leave its keys to
+    /// Records that `node` has offered a key to the call, and returns how long the call should leave its keys to
     /// others.
     ///
-    /// Another waiter is ahead unless the call has its turn for every key that it waits for and, if it uses all nodes,
-    /// on a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a head
+    /// Another waiter is ahead unless the call has an offer for every key that it waits for and, if it uses all nodes,
+    /// from a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a head
     /// start. Half the time until an eviction is two round trips, which is enough for a waiter that reacts at all.
-    fn record_turn(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
-        let offers = self.turn.offer();
+    fn record_offer(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
+        let offers = self.offer.open();
         offers.resize(offers.len().max(key_index + 1), NodeMask::default());
         offers[key_index].insert(node);
 
         let needed = self.nodes_to_use(context, Some(node)).len().min(context.quorum());
-        if self.entries.keys.iter().all(|key_index| self.turn.count_offers(key_index) >= needed) {
+        if self.entries.keys.iter().all(|key_index| self.offer.count_nodes(key_index) >= needed) {
             Duration::ZERO
         } else {
             eviction_timeout(context.nodes()).max(self.rival_reaction_time) / 2

@@ -10,7 +10,7 @@
 //!   no such permit is skipped, and does not hold up the waiters with a larger limit behind it.
 //! - A call for several keys waits in the queue of each, and has to be eligible in all of them. Any two calls have the
 //!   same order in all their queues, so they cannot deadlock here. During a long wait, the call
-//!   [leaves](LocalQueues::leave) the queues that it would only hold up, and rejoins them when its turn has come.
+//!   [leaves](LocalQueues::leave) the queues that it would only hold up, and rejoins them once nothing else blocks it.
 //!
 //! The local queues know nothing about other processes. An eligible waiter still has to win a round.
 

@@ -16,9 +16,9 @@
 //! evicted before its request arrives. These rules prevent that:
 //!
 //! 1. Every node notifies the head of its own queue when the key is released.
-//! 2. A waiter whose turn had come, but whose round was refused, has been *overtaken*. It then enters the queues of all
-//!    nodes that it can use. Queues are ordered by waiting time, so it is at once ahead of all later waiters there. Its
-//!    turn has come when a quorum of the nodes says so. If fewer do, it gives the waiter ahead a head start.
+//! 2. A waiter that was offered the key, but whose round was refused, has been *overtaken*. It then enters the queues of all
+//!    nodes that it can use. Queues are ordered by waiting time, so it is at once ahead of all later waiters there. It
+//!    goes ahead when a quorum of the nodes offers it the key. If fewer do, it gives the waiter ahead a head start.
 //! 3. If such a waiter cannot use every node, it may still be missing from the queue that the others use, so it marks
 //!    its id as *cut off*. A process whose release notifies that waiter enters all queues with its next call, and thus
 //!    meets the waiter, because any two quorums share a node.

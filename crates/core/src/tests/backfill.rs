@@ -1,4 +1,4 @@
-//! A call for several keys that is blocked on one of them: whom it lets pass, and how it gets its turn.
+//! A call for several keys that is blocked on one of them: whom it lets pass, and how it gets all its keys.
 
 use super::fixture::{Fixture, OTHER_LOCK, long_wait, ms, multi_key};
 use crate::{AcquireParams, ClientEventKind, EngineInput, SlotIndex};
@@ -45,7 +45,7 @@ fn a_call_that_is_blocked_on_one_key_lets_calls_for_its_other_keys_pass_after_10
 }
 
 #[test]
-fn a_call_whose_turn_has_come_goes_ahead_of_the_calls_that_it_has_let_pass() {
+fn a_call_that_is_no_longer_blocked_goes_ahead_of_the_calls_that_it_has_let_pass() {
     let mut fixture = Fixture::new(3);
     let book = fixture.hold_lock(renewed("book"));
     let cart = fixture.acquire(multi_key(&["book", "pen"]));
@@ -63,7 +63,7 @@ fn a_call_whose_turn_has_come_goes_ahead_of_the_calls_that_it_has_let_pass() {
 }
 
 #[test]
-fn a_call_that_is_blocked_again_after_its_turn_lets_others_pass_again() {
+fn a_call_that_is_blocked_again_after_its_priority_period_lets_others_pass_again() {
     let mut fixture = Fixture::new(3);
     let book = fixture.hold_lock(renewed("book"));
     fixture.acquire(multi_key(&["book", "pen"]));
@@ -92,7 +92,7 @@ fn calls_for_the_same_keys_keep_their_order_and_their_handovers_after_they_have_
 }
 
 #[test]
-fn during_its_turn_a_call_keeps_the_keys_before_the_one_that_another_process_holds() {
+fn during_its_priority_period_a_call_keeps_the_keys_before_the_one_that_another_process_holds() {
     let mut fixture = Fixture::new(3);
     fixture.nodes.iter_mut().for_each(|node| node.set_forever("ink", OTHER_LOCK));
     fixture.acquire(multi_key(&["pen", "ink", "book"]));

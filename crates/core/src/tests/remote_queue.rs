@@ -834,7 +834,7 @@ fn the_head_acquires_a_key_that_remains_only_on_the_queues_node() {
 /// The simulator found this case. The call for both keys is the head of the queue for `a`, so the waiter behind it
 /// relies on a notification.
 #[test]
-fn a_call_for_two_keys_that_gives_one_back_after_its_turn_notifies_the_next_waiter() {
+fn a_call_for_two_keys_that_gives_one_back_after_its_priority_period_notifies_the_next_waiter() {
     let mut processes = Processes::new(3);
     let other = LockId::from_bits(9, 9);
     let now = processes.fixtures[0].now;

@@ -2,7 +2,7 @@
 //!
 //! redis-rs reads for as long as there is data, and keeps an incomplete reply in memory however large it grows. All
 //! connections share one thread, so the stream that it gets has two limits: it yields to the other tasks after each
-//! turn, and it fails once its [`ReadAllowance`] is used up.
+//! quantum, and it fails once its [`ReadAllowance`] is used up.
 
 use std::io;
 use std::pin::Pin;
@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// How much a connection reads before other tasks get the thread. The replies to thousands of requests fit into this.
-const TURN_BYTES: usize = 64 << 10;
+const QUANTUM_BYTES: usize = 64 << 10;
 /// What a server may send in reply to any request. `CLUSTER SLOTS` needs 3 MB if no two neighbouring slots share a server.
 const BASE_ALLOWANCE_BYTES: usize = 4 << 20;
 
@@ -38,13 +38,13 @@ pub(super) struct MeteredStream<S> {
     stream: S,
     allowance: ReadAllowance,
     /// The bytes that have been read since the stream last had none, or yielded.
-    turn_bytes: usize,
+    bytes_since_yield: usize,
 }
 
 impl<S> MeteredStream<S> {
     pub(super) fn new(stream: S) -> (Self, ReadAllowance) {
         let allowance = ReadAllowance(Arc::new(AtomicUsize::new(BASE_ALLOWANCE_BYTES)));
-        (Self { stream, allowance: allowance.clone(), turn_bytes: 0 }, allowance)
+        (Self { stream, allowance: allowance.clone(), bytes_since_yield: 0 }, allowance)
     }
 }
 
@@ -54,8 +54,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let turn_bytes = std::mem::take(&mut self.turn_bytes);
-        if turn_bytes >= TURN_BYTES {
+        let bytes_since_yield = std::mem::take(&mut self.bytes_since_yield);
+        if bytes_since_yield >= QUANTUM_BYTES {
             // Unlike a plain wake-up, this lets tokio poll the other sockets and the timers first.
             ready!(std::pin::pin!(tokio::task::yield_now()).poll(context));
         }
@@ -64,7 +64,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
 
         let bytes = buffer.filled().len() - filled_before;
-        self.turn_bytes = turn_bytes + bytes;
+        self.bytes_since_yield = bytes_since_yield + bytes;
         Poll::Ready(self.allowance.spend(bytes))
     }
 }
@@ -91,10 +91,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endless_stream_yields_after_each_turn() {
+    fn an_endless_stream_yields_after_each_quantum() {
         let (mut stream, _) = MeteredStream::new(repeat(b'x'));
         let reads = std::iter::from_fn(|| stream.read(&mut [0; 1024]).now_or_never()?.ok());
-        assert_eq!(reads.sum::<usize>(), TURN_BYTES);
+        assert_eq!(reads.sum::<usize>(), QUANTUM_BYTES);
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Simulation {
                 continue;
             };
             let is_in_use = key_indices(mask).any(|key| self.is_in_use(key, permit_count));
-            if is_in_use || self.is_reserved_by_turn(mask) {
+            if is_in_use || self.is_kept_for_several_keys(mask) {
                 self.free_since[usize::from(mask)] = Time::MAX;
                 continue;
             }
@@ -167,9 +167,9 @@ impl Simulation {
         eviction_timeout * round_count * (1 + unresponsive_count) + reserved_time + recovery_time
     }
 
-    /// Whether each waiter that could take these keys may be kept from them by the turn of a call for several keys. The
-    /// scenarios with several keys check how long that lasts.
-    fn is_reserved_by_turn(&self, mask: u8) -> bool {
+    /// Whether each waiter that could take these keys may be kept from them by a call for several keys that has priority.
+    /// The scenarios with several keys check how long that lasts.
+    fn is_kept_for_several_keys(&self, mask: u8) -> bool {
         let mut ready = self.waiters_for(mask).filter(|call| self.notifiable_since(call).is_some()).peekable();
         ready.peek().is_some() && ready.all(|call| self.is_behind_call_for_other_keys(call))
     }

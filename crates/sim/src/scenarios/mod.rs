@@ -63,7 +63,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         43..48 => fairness::contend_in_remote_queue(rng, plan, ops, servers),
         48..50 | 70..75 if has_rivals => young_servers::restart_hastily(rng, plan, ops),
         50 | 75 if has_rivals => young_servers::lose_one_copy(rng, plan, ops),
-        51 if has_rivals && rng.percent(50) => young_servers::restart_in_turn(rng, plan, ops),
+        51 if has_rivals && rng.percent(50) => young_servers::restart_one_by_one(rng, plan, ops),
         52 | 76 | 77 if has_rivals => young_servers::restart_after_full_restart(rng, plan, ops),
         53 if has_rivals => young_servers::change_nodes(rng, plan, ops),
         54 if has_rivals && rng.percent(50) => young_servers::lose_fence_before_wide_round(rng, plan, ops, servers),

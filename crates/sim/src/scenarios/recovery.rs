@@ -64,8 +64,8 @@ pub(super) fn repair_acl(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
 
     *ops = wait_for_holder(OLD, SECOND).into();
     if rng.percent(50) {
-        for (turn, at) in (COMPARE_FROM..COMPARE_UNTIL).step_by(250 * MS as usize).enumerate() {
-            ops.extend(wait_for_holder([OLD, NEW][turn % 2], at));
+        for (index, at) in (COMPARE_FROM..COMPARE_UNTIL).step_by(250 * MS as usize).enumerate() {
+            ops.extend(wait_for_holder([OLD, NEW][index % 2], at));
         }
     } else {
         ops.extend([OLD, NEW].into_iter().flat_map(|process| use_own_key(process, COMPARE_FROM)));

@@ -35,11 +35,11 @@ pub(super) fn block_one_key(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.heal_at = start + long_hold + 5 * SECOND;
 }
 
-/// Each of two to five keys has a queue of calls that outlasts the wait of a cart for all of them. Their holders take
-/// turns at different moments, so the keys are never free together unless the cart makes some of them wait. A second cart
+/// Each of two to five keys has a queue of calls that outlasts the wait of a cart for all of them. Their holders
+/// change at different moments, so the keys are never free together unless the cart makes some of them wait. A second cart
 /// may want some of the same keys.
 pub(super) fn keep_single_keys_busy(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
-    let start = prepare(rng, plan, "several_keys_get_turn");
+    let start = prepare(rng, plan, "several_keys_are_served");
     let key_count = rng.between(2, KEYS.len() as u64);
     let hold_for = rng.between(100, 1200) * MS + 4 * plan.latency.round_trip_ms() * MS;
     let call_count = 40;
@@ -83,7 +83,7 @@ fn prepare(rng: &mut Rng, plan: &mut Plan, invariant: &'static str) -> Time {
     plan.faults.clear();
     plan.latency.disable_slow_messages();
     plan.config.max_ttl = Duration::from_secs(2);
-    // The waits are counted in holders, so another process must not serve many of them in one turn.
+    // The waits are counted in holders, so another process must not serve many of them in one time slice.
     plan.config.time_slice = Duration::from_millis(50);
     plan.failure_violates = Some(invariant);
     allow_long_holds(plan);

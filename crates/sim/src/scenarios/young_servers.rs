@@ -121,7 +121,7 @@ pub(super) fn lose_all_copies_but_one(rng: &mut Rng, plan: &mut Plan, ops: &mut 
 
 /// An orderly rolling restart, with pauses that are longer than the ttl but shorter than the quarantine. A leader must
 /// keep its lock, and no other call may wait for much longer than a server's downtime and its reclaim period.
-pub(super) fn restart_in_turn(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+pub(super) fn restart_one_by_one(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     use_long_quarantine(plan);
     let servers = draw_servers(rng, plan);
     // A wide round has no vote to spare for a server whose clock is wrong.
