@@ -8,7 +8,6 @@ const REFUSED = {
   code: 'CONNECT',
   message: 'in any language',
   symptom: 'refused',
-  origin: 'server',
   loopbackPort: 7000,
 }
 const NOT_ACCEPTED = { ...REFUSED, code: 'TIMEOUT', symptom: 'notAccepted' }
@@ -27,9 +26,6 @@ test('the hint to start a local Redis is not given for failures that a local ser
     { ...REFUSED, loopbackPort: undefined },
     { ...NOT_ACCEPTED, loopbackPort: undefined },
     { ...NOT_ACCEPTED, symptom: 'silent' },
-    { ...NOT_ACCEPTED, origin: 'announcedAddress' },
-    { ...REFUSED, origin: 'announcedAddress' },
-    { ...REFUSED, origin: 'sentinel' },
     { ...REFUSED, symptom: undefined },
   ]) {
     assert.equal(formatNoServerWarning('node', failure), undefined, JSON.stringify(failure))

@@ -112,18 +112,18 @@ export function getFailure(error: unknown): NodeFailure | undefined {
 
 /** Like `getFailure`, but gives any other error the code `PROTOCOL`, so that its node still counts as failed. */
 export function toFailure(error: unknown): NodeFailure {
-  return getFailure(error) ?? { code: 'PROTOCOL', message: getFailureMessage(error), origin: 'server' }
+  return getFailure(error) ?? { code: 'PROTOCOL', message: getFailureMessage(error) }
 }
 
 /** Creates an error like those of the addon, for a failure that our own code has found. */
 export function createNodeError(code: string, message: string): Error {
-  const failure: NodeFailure = { code, message, origin: 'server' }
+  const failure: NodeFailure = { code, message }
   return Object.assign(new Error(formatFault(failure)), { failure })
 }
 
 /** Creates an error with the server's own words as its message. */
 export function createReplyError({ code, error: message }: ErrorReply): Error {
-  const failure: NodeFailure = { code, message, origin: 'server' }
+  const failure: NodeFailure = { code, message }
   return Object.assign(new Error(message), { failure })
 }
 

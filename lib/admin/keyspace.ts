@@ -120,6 +120,6 @@ async function explainFailedShard(node: AdminNode, id: string, server: AdminNode
   const flags = lines.find((line) => line.startsWith(`${id} `))?.split(' ')[2]
   if (!flags?.split(',').includes('fail')) return
 
-  node.failure = { code: 'CONNECT', message: 'the cluster has marked this primary as failed', origin: 'server' }
+  node.failure = { code: 'CONNECT', message: 'the cluster has marked this primary as failed' }
   node.error = `${node.failure.code} ${node.failure.message}`
 }

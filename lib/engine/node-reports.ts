@@ -152,8 +152,8 @@ function createNoServerWarning(emitter: Emitter): (node: string, failure: bindin
 
 /** Returns undefined unless the failure suggests that no server is running on this machine. */
 export function formatNoServerWarning(node: string, failure: binding.NodeFailure): string | undefined {
-  const { symptom, origin, loopbackPort: port } = failure
-  if (port === undefined || origin !== 'server') return undefined
+  const { symptom, loopbackPort: port } = failure
+  if (port === undefined) return undefined
 
   if (symptom === 'refused') return `${node} refused the connection. ${formatStartHint(port)}`
   // Windows takes just over two seconds to refuse a connection, so the default `connectTimeout` expires first.

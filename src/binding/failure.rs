@@ -1,7 +1,7 @@
 //! The error of a node as an object for JavaScript, so that its advice does not depend on the wording of a message.
 
 use napi_derive::napi;
-use quorlock_core::{ErrorOrigin, NodeError, Symptom};
+use quorlock_core::{NodeError, Symptom};
 
 /// Why a node cannot be used. `crates/core/src/error.rs` explains the values.
 #[napi(object)]
@@ -12,9 +12,7 @@ pub struct NodeFailure {
     #[napi(ts_type = "'unresolved' | 'refused' | 'notAccepted' | 'notAllowed' | 'silent' | 'closed' \
         | 'tooManyClients' | 'keyDenied' | 'sharded'")]
     pub symptom: Option<String>,
-    #[napi(ts_type = "'server' | 'sentinel' | 'announcedAddress'")]
-    pub origin: String,
-    /// The port, if this is a failure to connect to an address on this machine.
+    /// The port, if this is a failure to connect to a node's configured address on this machine.
     pub loopback_port: Option<u16>,
 }
 
@@ -24,7 +22,6 @@ impl From<&NodeError> for NodeFailure {
             code: error.kind.name().to_owned(),
             message: error.message.to_string(),
             symptom: error.symptom.map(|symptom| symptom_name(symptom).to_owned()),
-            origin: origin_name(error.origin).to_owned(),
             loopback_port: error.loopback_port,
         }
     }
@@ -41,13 +38,5 @@ fn symptom_name(symptom: Symptom) -> &'static str {
         Symptom::TooManyClients => "tooManyClients",
         Symptom::KeyDenied => "keyDenied",
         Symptom::Sharded => "sharded",
-    }
-}
-
-fn origin_name(origin: ErrorOrigin) -> &'static str {
-    match origin {
-        ErrorOrigin::Server => "server",
-        ErrorOrigin::Sentinel => "sentinel",
-        ErrorOrigin::AnnouncedAddress => "announcedAddress",
     }
 }

@@ -115,25 +115,14 @@ pub enum Symptom {
     Sharded,
 }
 
-/// Which of a node's servers an error concerns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ErrorOrigin {
-    /// The server that stores the locks.
-    Server,
-    /// A Sentinel that was asked for that server's address.
-    Sentinel,
-    /// An address that the Sentinels or the cluster have announced, and that could not be reached.
-    AnnouncedAddress,
-}
-
 /// A failure of one node, with a kind for programs and a message for people. It is cheap to clone, because one error
 /// often ends up in many votes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeError {
     pub kind: NodeErrorKind,
     pub symptom: Option<Symptom>,
-    pub origin: ErrorOrigin,
-    /// The port, if this is a failure to connect to an address on this machine.
+    /// The port, if this is a failure to connect to a node's configured address on this machine. A Sentinel's address has
+    /// none, and neither has one that was announced, because starting a server there would not help.
     pub loopback_port: Option<u16>,
     pub message: Arc<str>,
 }
@@ -167,7 +156,7 @@ impl NodeError {
     /// The message may quote a server, so this cuts it short, and escapes what a terminal would obey or hide.
     pub fn new(kind: NodeErrorKind, message: impl Into<Arc<str>>) -> Self {
         let message = make_printable(message.into());
-        Self { kind, symptom: None, origin: ErrorOrigin::Server, loopback_port: None, message }
+        Self { kind, symptom: None, loopback_port: None, message }
     }
 
     #[must_use]

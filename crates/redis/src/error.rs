@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 
-use quorlock_core::{ErrorOrigin, NodeError, NodeErrorKind, Symptom};
+use quorlock_core::{NodeError, NodeErrorKind, Symptom};
 use redis::{ErrorKind, RedisError, ServerError, Value};
 
 use crate::options::Options;
@@ -169,7 +169,7 @@ pub(super) fn with_context(context: impl Display, error: NodeError) -> NodeError
 
 /// Adds that the error concerns the Sentinels at these addresses, and not the server that stores the locks.
 pub(super) fn add_sentinel_context(addresses: &str, error: NodeError) -> NodeError {
-    NodeError { origin: ErrorOrigin::Sentinel, ..with_context(format!("Sentinel {addresses}"), error) }
+    NodeError { loopback_port: None, ..with_context(format!("Sentinel {addresses}"), error) }
 }
 
 /// Adds that the failing address came from the Sentinels or the cluster. Such an address may be reachable only within
@@ -178,7 +178,7 @@ pub(super) fn add_discovery_context(options: &Options, error: NodeError) -> Node
     let source = if options.has_sentinels() { "The Sentinels name" } else { "The cluster names" };
     let nat_note = if options.nat_map.is_empty() { "" } else { ", or one that natMap translates to it" };
     let message = format!("{}. {source} this address{nat_note}", error.message).into();
-    NodeError { origin: ErrorOrigin::AnnouncedAddress, message, ..error }
+    NodeError { loopback_port: None, message, ..error }
 }
 
 /// Refines [`classify`] with the cases that apply only to the reply to a command.
@@ -399,8 +399,17 @@ mod tests {
             let Ok(Value::ServerError(error)) = reply else { panic!("{line}") };
 
             let error = add_sentinel_context("a:26379", from_server(&error));
-            assert_eq!((error.symptom, error.origin), (symptom, ErrorOrigin::Sentinel), "{line}");
+            assert_eq!(error.symptom, symptom, "{line}");
         }
+    }
+
+    #[test]
+    fn neither_a_sentinel_nor_an_announced_address_counts_as_a_missing_local_server() {
+        let options = Options::new(crate::Address::Tcp { hosts: Vec::new() });
+        let refused = || NodeError { loopback_port: Some(7000), ..NodeError::new(NodeErrorKind::Connect, "refused") };
+
+        assert_eq!(add_sentinel_context("a:26379", refused()).loopback_port, None);
+        assert_eq!(add_discovery_context(&options, refused()).loopback_port, None);
     }
 
     #[test]
