@@ -14,7 +14,7 @@ import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '.
 import { Emitter } from './events/emitter'
 import { nodesFromEnv } from './options/env'
 import { validateKey } from './options/keys'
-import { allowedOptions, MAX_LIMIT, parseOptions, type Settings } from './options/options'
+import { allowedOptions, parseOptions, type Settings, validateLimit } from './options/options'
 import type { Control, NodeControl } from './runtime/control'
 import { PARTS } from './runtime/symbols'
 import type { ConnectOptions, FoundLock, HeldLock, Inspection, RedlockOptions, Stats, WithFencing } from './types'
@@ -123,7 +123,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
     validateKey(key)
     validateKnownOptions('options', validateObject('options', options), ['limit'])
     const { limit = 1 } = options
-    validateInteger('limit', limit, 1, MAX_LIMIT, { unit: '' })
+    validateLimit('limit', limit)
 
     if (this.#redis.isDraining) throw closedError('inspect', key)
     return isLocked(this.#redis, this.#settings.names, key, limit)

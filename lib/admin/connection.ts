@@ -8,9 +8,6 @@ import { loadNative } from '../runtime/load-native'
 /** The name under which these connections appear in CLIENT LIST. */
 export const ADMIN_CLIENT_NAME = 'quorlock-admin'
 
-/** Clocks that differ by no more than this count as equal. `crates/client/src/platform.rs` uses the same tolerance. */
-const CLOCK_TOLERANCE_MS = 1000
-
 /** A connection that may have failed. `send` updates it when it does. */
 export interface AdminConnection {
   /** Undefined if the node could not be reached, or has failed since. */
@@ -161,6 +158,7 @@ export async function readServerTime(nodes: readonly AdminConnection[]): Promise
 
   // The offsets are sorted, so a majority agrees if the first and the last of that many neighbours are close.
   const span = Math.floor(nodes.length / 2)
+  const { CLOCK_TOLERANCE_MS } = loadNative()
   const offsetMs = offsets.find((first, i) => (offsets[i + span] ?? Infinity) - first <= CLOCK_TOLERANCE_MS)
   if (offsetMs === undefined) return undefined
 

@@ -10,7 +10,6 @@ import {
   type StoredLock,
   toRemainingMs,
 } from '../admin/scan'
-import { MAX_LIMIT } from '../options/options'
 import { loadNative } from '../runtime/load-native'
 import { parseLockValue } from '../storage/lock-value'
 
@@ -85,7 +84,7 @@ async function readKeyState(node: AdminNode, key: string): Promise<KeyState> {
   const [intent, ...ttls] = await send(
     node,
     ['GETRANGE', `${key}${loadNative().INTENT_SUFFIX}`, 0, MAX_VALUE_BYTES - 1],
-    ...Array.from({ length: MAX_LIMIT }, (_, permit) => ['PTTL', getPermitKey(key, permit)]),
+    ...Array.from({ length: loadNative().MAX_PERMITS }, (_, permit) => ['PTTL', getPermitKey(key, permit)]),
   )
   if (isErrorReply(ttls[0])) throw new Error(ttls[0].error)
 

@@ -11,7 +11,7 @@ import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { escapeControlChars } from '../errors/describe'
 import { validateInteger } from '../errors/validate'
 import { validateKey } from '../options/keys'
-import { MAX_LIMIT } from '../options/options'
+import { loadNative } from '../runtime/load-native'
 import { computeHeldFor, type LockValue, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
@@ -99,7 +99,7 @@ export const command: Command<UnlockOptions> = {
 }
 
 async function run(options: CommonOptions & UnlockOptions, name: string): Promise<ExitCode> {
-  const permit = validateInteger('--permit', Number(options.permit ?? 0), 0, MAX_LIMIT - 1, { unit: '' })
+  const permit = validateInteger('--permit', Number(options.permit ?? 0), 0, loadNative().MAX_PERMITS - 1, { unit: '' })
   validateKey(name)
   const keyspace = await connectNodes(options)
   const key = keyspace.keyPrefix + name

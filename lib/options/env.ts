@@ -3,9 +3,10 @@
 
 import { type ArgError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import type { UnknownObject } from '../errors/validate'
+import { loadNative } from '../runtime/load-native'
 import { DEFAULT_PORT, MAX_PORT } from './hosts'
 import { splitUrls } from './node-urls'
-import { MAX_NODES, parseNodes } from './nodes'
+import { parseNodes } from './nodes'
 
 /** One URL, several URLs, or the nodes from the numbered variables. */
 export type EnvNodes = string | string[] | NumberedNode[]
@@ -55,7 +56,7 @@ function readNumberedNodes(env: UnknownObject): NumberedNode[] | undefined {
   const password = readVariable(env, 'REDIS_PASSWORD')
 
   const nodes: NumberedNode[] = []
-  for (let n = 1; n <= MAX_NODES; n += 1) {
+  for (let n = 1; n <= loadNative().MAX_NODES; n += 1) {
     const hostVariable = `REDIS_NODE${n}_HOST`
     const portVariable = `REDIS_NODE${n}_PORT`
     const host = readVariable(env, hostVariable)?.trim()

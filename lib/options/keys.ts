@@ -3,27 +3,26 @@
 
 import { argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
 import { describeValue } from '../errors/describe'
+import { loadNative } from '../runtime/load-native'
 import { getGroup } from '../storage/partitions'
 
 /** Marks the keys that this package stores for itself, such as the fences. A user's key must not contain it. */
 export const RESERVED_INFIX = 'quorlock:'
 
-const MAX_KEY_BYTES = 512
-const MAX_KEYS = 64
+/** A UTF-16 code unit takes at most this many bytes in UTF-8, so we need not count the bytes of a short key. */
+const MAX_BYTES_PER_UNIT = 3
 
-/** A UTF-16 code unit takes at most three bytes in UTF-8, so we need not count the bytes of keys up to this length. */
-const MAX_UNCHECKED_LENGTH = Math.floor(MAX_KEY_BYTES / 3)
-
-const EXPECTED_KEY = `be a string of 1 to ${MAX_KEY_BYTES} UTF-8 bytes`
+const expectKey = () => `be a string of 1 to ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`
 
 /** Validates one key or an array of keys, and returns them as an array without duplicates. */
 export function validateLockKey(key: unknown): string[] {
   if (!Array.isArray(key)) {
-    if (typeof key !== 'string') throw invalidArgType('key', `${EXPECTED_KEY}, or an array of such strings`, key)
+    if (typeof key !== 'string') throw invalidArgType('key', `${expectKey()}, or an array of such strings`, key)
     validateKey(key)
     return [key]
   }
 
+  const { MAX_KEYS } = loadNative()
   const keys = [...new Set(key)]
   if (keys.length === 0 || keys.length > MAX_KEYS) {
     throw outOfRange('key', `have between 1 and ${MAX_KEYS} different keys when it is an array`, key)
@@ -57,7 +56,7 @@ export function validateSameGroup(keys: readonly string[]): void {
 /** The prefix follows the same rules as a key, except that it may be empty. */
 export function validateKeyPrefix(prefix: unknown): string {
   if (typeof prefix !== 'string') {
-    throw invalidArgType('keyPrefix', `be a string of at most ${MAX_KEY_BYTES} UTF-8 bytes`, prefix)
+    throw invalidArgType('keyPrefix', `be a string of at most ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`, prefix)
   }
   if (prefix !== '') validateKey(prefix, 'keyPrefix')
   return prefix
@@ -65,18 +64,18 @@ export function validateKeyPrefix(prefix: unknown): string {
 
 /** Validates a single key. This runs for every call, so it must stay cheap. */
 export function validateKey(key: unknown, name = 'key'): asserts key is string {
-  if (typeof key !== 'string') throw invalidArgType(name, EXPECTED_KEY, key)
-  if (key.length === 0) throw invalidArgValue(name, EXPECTED_KEY, key)
-  if (key.length > MAX_UNCHECKED_LENGTH) validateByteLength(name, key)
+  if (typeof key !== 'string') throw invalidArgType(name, expectKey(), key)
+  if (key.length === 0) throw invalidArgValue(name, expectKey(), key)
+  if (key.length * MAX_BYTES_PER_UNIT > loadNative().MAX_KEY_BYTES) validateByteLength(name, key)
   if (key.includes(RESERVED_INFIX)) throw invalidArgValue(name, `not contain "${RESERVED_INFIX}"`, key)
   if (!key.isWellFormed()) throw invalidArgValue(name, 'be well-formed text, without lone surrogates', key)
 }
 
 function validateByteLength(name: string, key: string): void {
   const bytes = Buffer.byteLength(key)
-  if (bytes <= MAX_KEY_BYTES) return
+  if (bytes <= loadNative().MAX_KEY_BYTES) return
 
-  const error = outOfRange(name, EXPECTED_KEY, key)
+  const error = outOfRange(name, expectKey(), key)
   error.message += ` (${bytes} bytes)`
   throw error
 }

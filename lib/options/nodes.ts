@@ -17,6 +17,7 @@ import {
   validateNonEmptyString,
   validateObject,
 } from '../errors/validate'
+import { loadNative } from '../runtime/load-native'
 import { findHashTag } from '../storage/partitions'
 import type { NodeOptions, TlsOptions } from '../types'
 import {
@@ -77,7 +78,6 @@ interface NodeFields extends NodeInput {
   password?: string | CredentialProvider
 }
 
-export const MAX_NODES = 15
 const MAX_DB = 65_535
 const MAX_NAME_CHARS = 128
 const DEFAULT_SENTINEL_PORT = 26_379
@@ -112,6 +112,7 @@ export function parseNodes(
   const list = isSingle ? [nodes] : nodes
   if (!Array.isArray(list)) throw invalidArgType(label, EXPECTED_NODES, nodes)
   if (list.length === 0 || nodes === '') throw invalidArgValue(label, EXPECTED_NODES, nodes)
+  const { MAX_NODES } = loadNative()
   if (list.length > MAX_NODES) throw outOfRange(label, `have at most ${MAX_NODES} nodes`, nodes)
 
   const getLabel = isSingle ? () => label : getElementLabel

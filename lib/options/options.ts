@@ -22,6 +22,7 @@ import {
 } from '../errors/validate'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { type Clock, systemClock } from '../runtime/clock'
+import { loadNative } from '../runtime/load-native'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
 import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
@@ -149,9 +150,6 @@ export const DEFAULT_TTL_MS = 5000
 
 /** The default of `max`. If the process crashes during a batch, this many callers may not know whether they were served. */
 export const DEFAULT_BATCH_SIZE = 1000
-
-/** The most permits that a semaphore can have. */
-export const MAX_LIMIT = 128
 
 /** Durations in milliseconds that users cannot configure. Only our own tests change them. */
 export const TIMING = {
@@ -294,7 +292,7 @@ const OPTIONS: OptionTable = {
     default: ({ nodeCount }) => (nodeCount >= 3 ? 'observed' : 'reclaim'),
   },
   clientName: { methods: INSTANCE, validate: validateClientName },
-  limit: { methods: { ...CALLS, createLock: true }, validate: count(1, MAX_LIMIT), default: 1 },
+  limit: { methods: { ...CALLS, createLock: true }, validate: validateLimit, default: 1 },
   shared: { methods: { ...CALLS, createLock: true }, postgres: true, validate: validateBoolean, default: false },
   throwIfLost: { methods: { withLock: true }, postgres: true, validate: validateBoolean, default: false },
   holdForTtl: { methods: { withLock: true, batch: true }, postgres: true, validate: validateBoolean, default: false },
@@ -337,6 +335,11 @@ function milliseconds(min: number, max = MAX_MS): Validator<number> {
 function millisecondsOrInfinity(min: number): Validator<number> {
   return (name, value) =>
     value === Infinity ? value : validateInteger(name, value, min, MAX_MS, { unit: 'in milliseconds, or Infinity' })
+}
+
+/** Validates the number of permits of a semaphore. */
+export function validateLimit(name: string, value: unknown): number {
+  return validateInteger(name, value, 1, loadNative().MAX_PERMITS, { unit: '' })
 }
 
 function count(min: number, max: number): Validator<number> {

@@ -4,8 +4,8 @@
 import { invalidArgRedacted, invalidArgType } from '../errors/arguments'
 import { MAX_MS, validateInteger, validateObject } from '../errors/validate'
 import { validateKey } from '../options/keys'
-import { MAX_NODES } from '../options/nodes'
 import { Redlock } from '../redlock'
+import { loadNative } from '../runtime/load-native'
 import { FAKE_CLUSTER } from '../runtime/symbols'
 import type { CloseOptions, RedlockOptions } from '../types'
 import { FakeCluster } from './fake-cluster'
@@ -76,7 +76,7 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
   static #resolveCluster(nodes: unknown, other: unknown): FakeCluster {
     if (other === undefined) {
       if (nodes === undefined) return new FakeCluster(DEFAULT_NODE_COUNT)
-      return new FakeCluster(validateInteger('nodes', nodes, 1, MAX_NODES, { unit: '' }))
+      return new FakeCluster(validateInteger('nodes', nodes, 1, loadNative().MAX_NODES, { unit: '' }))
     }
 
     if (other === null || typeof other !== 'object' || !(#cluster in other)) {

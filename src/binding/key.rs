@@ -4,11 +4,9 @@
 
 use napi::bindgen_prelude::{FromNapiValue, TypeName, ValidateNapiValue, ValueType};
 use napi::{Error, Result, Status, sys};
+use quorlock_core::MAX_KEY_BYTES;
 
-/// The maximum length of a key. `lib/` rejects longer keys, which would be truncated here.
-const MAX_KEY_BYTES: usize = 512;
-
-/// A key in UTF-8. The buffer has one extra byte for the NUL that Node.js appends.
+/// A key in UTF-8, whose length `lib/` has checked. The buffer has one extra byte for the NUL that Node.js appends.
 pub struct KeyText {
     bytes: [u8; MAX_KEY_BYTES + 1],
     length: usize,

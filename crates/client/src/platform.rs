@@ -13,7 +13,7 @@ use crate::clock::ManualClock;
 const RANDOM_BUFFER_WORDS: usize = 512;
 
 /// Clocks that differ by no more than this count as equal, because network delay makes the comparison imprecise.
-const CLOCK_TOLERANCE_US: u64 = 1_000_000;
+pub const CLOCK_TOLERANCE_US: u64 = 1_000_000;
 
 /// Estimates how far the servers' clocks are ahead of the local clock.
 ///

@@ -6,6 +6,8 @@ use core::ops::{BitAnd, BitOr, Sub};
 
 use crate::prelude::*;
 
+/// The most UTF-8 bytes that a user's key may have. A key prefix may have as many again.
+pub const MAX_KEY_BYTES: usize = 512;
 /// One call may lock at most this many keys, because a [`KeyMask`] has one bit for each.
 pub const MAX_KEYS: usize = 64;
 

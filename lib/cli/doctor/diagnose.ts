@@ -10,9 +10,6 @@ import { CLUSTER_HINT } from '../nodes'
 import { formatDuration, formatTimeOfDay } from '../print'
 import { classifyFailure, type ErrorState, type ExaminedNode, getUptimeMs } from './examine'
 
-/** As in `crates/core/src/membership/probation.rs`, a quorum that has started within this time is a cold start. */
-const COLD_START_WINDOW_MS = 2000
-
 /** The settings by which the services grant locks. Durations are in milliseconds. `--json` prints these names. */
 export interface Rules {
   quorum: number
@@ -159,6 +156,7 @@ function seemsNew(node: ExaminedNode, { usable, isComplete, rules, memberships }
   if (trusting.length > 0 || isComplete) return true
 
   // Such a membership may be on a node that is missing, unless no process is known and this is a cold start.
+  const { COLD_START_WINDOW_MS } = loadNative()
   const peers = usable.filter((other) => Math.abs(getUptimeMs(other) - getUptimeMs(node)) <= COLD_START_WINDOW_MS)
   return guarded.length === 0 && peers.length >= rules.quorum
 }

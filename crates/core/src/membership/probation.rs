@@ -25,7 +25,7 @@ use crate::prelude::*;
 use crate::time::Instant;
 
 /// Servers whose uptimes differ by no more than this are taken for a cold start.
-const COLD_START_WINDOW: Duration = Duration::from_secs(2);
+pub const COLD_START_WINDOW: Duration = Duration::from_secs(2);
 
 /// Updates the trust in each server that may be new, and requests the records that are missing for that. It must be
 /// called whenever a node or a record has changed. Returns whether any server was reviewed, in which case the table

@@ -7,15 +7,14 @@
 use std::hash::{BuildHasher, RandomState};
 
 use quorlock_core::key_layout::{NOTIFY_INFIX, PERMIT_INFIX};
-use quorlock_core::{ChannelId, NodeError, NodeErrorKind, Notification, WaiterId};
+use quorlock_core::{ChannelId, MAX_KEY_BYTES, MAX_PERMITS, NodeError, NodeErrorKind, Notification, WaiterId};
 use redis::{Pipeline, PushInfo, PushKind, Value};
 
 use crate::error;
 use crate::options::Options;
 
-/// The longest key in a valid notification, in bytes. `lib/` limits a key to 1024 bytes, of which half may be the
-/// prefix, and the key of a permit adds a suffix.
-const MAX_KEY_LEN: usize = 1024 + PERMIT_INFIX.len() + "127".len();
+/// The longest key in a valid notification, in bytes: a key prefix, a key, and the suffix of the last permit.
+const MAX_KEY_LEN: usize = 2 * MAX_KEY_BYTES + PERMIT_INFIX.len() + (MAX_PERMITS - 1).ilog10() as usize + 1;
 
 /// A channel id consists of this many random bits, and [`SHARDED_FLAG`].
 const RANDOM_BITS: u32 = 48;
