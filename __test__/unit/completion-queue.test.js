@@ -52,3 +52,11 @@ test('a Redlock that nothing references is not garbage-collected while a call is
   }
   await waitFor(isCollected)
 })
+
+test('a call that directly follows a completion is sent without waiting for the event loop to turn', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const lock = await redlock.acquire(uniqueKey(), 5000)
+
+  const first = await Promise.race([turn().then(() => 'turn'), lock.release()])
+  assert.equal(first, 'released')
+})

@@ -239,10 +239,7 @@ export class CompletionQueue {
     }
   }
 
-  /**
-   * Undoes {@link retain} for the clients that are still idle after {@link IDLE_MICROTASKS}. The others have usually
-   * answered their last completion with a new call, as a loop does. That call has no company to wait for, and is sent now.
-   */
+  /** Waits for {@link IDLE_MICROTASKS}, in which a client may answer its last completion with a new call, as a loop does. */
   #checkIdle(): void {
     this.#microtasksUntilIdle -= 1
     if (this.#microtasksUntilIdle > 0) {
@@ -250,11 +247,21 @@ export class CompletionQueue {
       return
     }
 
+    this.#releaseIdleClients()
+    this.#flushBusyClients()
+  }
+
+  /** A call that follows its client's last completion has no company to wait for, so it is sent before the turn ends. */
+  #flushBusyClients(): void {
+    for (const route of this.#busyRoutes) route.client?.flush()
+  }
+
+  /** Undoes {@link retain} for the clients that expect no completion. */
+  #releaseIdleClients(): void {
     let needsEventLoop = false
     for (const route of this.#busyRoutes) {
       if (route.isWaiting) {
         needsEventLoop ||= route.keepsAlive
-        route.client?.flush()
         continue
       }
 
