@@ -25,6 +25,8 @@ export class FallbackSource implements LockSource {
   readonly #redlock: Redlock
   readonly #primary: LockSource
   readonly #fallback: BaseLockProvider
+  /** The fallback, unless it is Postgres, which has no semaphores, no statistics and no `maxHold` for a single call. */
+  readonly #fallbackRedlock: BaseRedlock | undefined
   readonly #redis: RedisSource
   readonly #settings: Settings
   readonly #emitter: Emitter
@@ -41,6 +43,7 @@ export class FallbackSource implements LockSource {
     this.#redlock = redlock
     this.#primary = source
     this.#fallback = fallback
+    this.#fallbackRedlock = fallback instanceof BaseRedlock ? fallback : undefined
     this.#redis = redis
     this.#settings = settings
     this.#emitter = emitter
@@ -58,7 +61,7 @@ export class FallbackSource implements LockSource {
   async acquire(request: LockRequest): Promise<Lease> {
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.holdOptions
-    const canFallBack = ticket === undefined && (limit === 1 || this.#fallback instanceof BaseRedlock)
+    const canFallBack = ticket === undefined && (limit === 1 || this.#fallbackRedlock !== undefined)
     if (!canFallBack) return breaker.askPrimary(request)
 
     const startedAt = this.#settings.clock.now()
@@ -93,7 +96,7 @@ export class FallbackSource implements LockSource {
 
   stats(): Stats {
     const stats = this.#redlock.stats()
-    const heldInFallback = this.#fallback instanceof BaseRedlock ? this.#fallback.stats().held : 0
+    const heldInFallback = this.#fallbackRedlock?.stats().held ?? 0
 
     return {
       ...stats,
@@ -133,8 +136,7 @@ export class FallbackSource implements LockSource {
     const options = { wait, renew, signal: signal ?? undefined, shared: holdOptions.shared }
     const request = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
 
-    // In Postgres, only the provider's own `maxHold` applies.
-    const maxHold = this.#fallback instanceof BaseRedlock ? holdOptions.maxHold : undefined
+    const maxHold = this.#fallbackRedlock === undefined ? undefined : holdOptions.maxHold
     return { ...request, holdOptions: { ...holdOptions, maxHold } }
   }
 

@@ -184,7 +184,7 @@ export const TIMING = {
 /** A `tryWithLock` whose outcome is inconclusive keeps retrying for at least this long. */
 const MIN_RETRY_PERIOD_MS = 1000
 
-export const DEFAULT_RETRY = Object.freeze({
+const DEFAULT_RETRY = Object.freeze({
   // Many HTTP routers give up after 30 s, so a call waits a little less than that for other holders.
   wait: 25_000,
   // Long enough to outlast the lock of a crashed process, if its TTL is 5 s.

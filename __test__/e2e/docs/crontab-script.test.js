@@ -18,7 +18,7 @@ const PROGRAM = "'df', ['-h']"
 const IGNORES_SIGTERM = "trap '' TERM; echo started; sleep 60 | cat"
 const script = readSamples(['docs/recipes/crontab.md']).find(({ code }) => code.includes(PROGRAM))
 
-describe('the crontab script of the guide on scheduled jobs', { skip: process.platform === 'win32' }, () => {
+describe('the script of the crontab recipe', { skip: process.platform === 'win32' }, () => {
   const cluster = useCluster(3)
   let folder
 
