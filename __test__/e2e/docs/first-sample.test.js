@@ -66,7 +66,7 @@ async function makeApplication(options) {
 }
 
 async function order(address) {
-  const response = await fetch(`http://${address}/orders/book`, { method: 'POST' })
+  const response = await fetch(`http://${address}/orders/7`, { method: 'POST' })
   return `${response.status} ${response.ok ? await response.text() : (await response.json()).message}`
 }
 
@@ -113,8 +113,7 @@ async function startWarehouse(t) {
   await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve))
   t.after(() => server.close())
   const url = `http://127.0.0.1:${server.address().port}`
-  const ask = (method) =>
-    `async (_item: string) => Number(await (await fetch('${url}', { method: '${method}' })).text())`
+  const ask = (method) => `async (_id: number) => Number(await (await fetch('${url}', { method: '${method}' })).text())`
   return { sample: `{ count: ${ask('GET')}, reserve: ${ask('POST')} }`, left: () => books }
 }
 

@@ -30,12 +30,14 @@ function replaced(text, from, to) {
 
 /** Does what the page says: saves the two files, and adds their module. */
 async function addSample({ shop, build }, sample, warehouse = readSample('src/warehouse.ts')) {
-  fs.writeFileSync(path.join(shop, 'src', 'warehouse.ts'), warehouse)
-  fs.writeFileSync(path.join(shop, 'src', 'orders.ts'), withPatientTimeouts(sample))
   const file = path.join(shop, 'src', 'app.module.ts')
   const text = fs.readFileSync(file, 'utf8')
+  const [, ending] = text.match(/'\.\/app\.controller(.*)'/)
+
+  const orders = replaced(withPatientTimeouts(sample), './warehouse.js', `./warehouse${ending}`)
+  fs.writeFileSync(path.join(shop, 'src', 'warehouse.ts'), warehouse)
+  fs.writeFileSync(path.join(shop, 'src', 'orders.ts'), orders)
   if (!text.includes('OrdersModule')) {
-    const [, ending] = text.match(/'\.\/app\.controller(.*)'/)
     const added = replaced(text, 'imports: [', 'imports: [OrdersModule, ')
     fs.writeFileSync(file, `import { OrdersModule } from './orders${ending}'\n${added}`)
   }
@@ -73,11 +75,17 @@ async function sendOrders(address) {
   return stdout
 }
 
-/** Follows all steps with the Redis server at `url`, and expects the output that the page shows. */
+/** Follows all steps with the Redis server at `url`, and expects the output that the page shows, and no 500. */
 async function checkQuickStart(t, made, url) {
   await addSample(made, replaced(code, NODES, JSON.stringify(url)))
   const [, shown] = steps.match(/^```text\n(.*?)^```$/ms)
-  assert.equal(await sendOrders(await startApplication(t, made)), shown)
+  const address = await startApplication(t, made)
+  assert.equal(await sendOrders(address), shown)
+
+  for (const text of ['a'.repeat(600), '9'.repeat(600), '9'.repeat(300), 'quorlock:', 'constructor', '-1', '07']) {
+    const { status } = await fetch(`http://${address}/orders/${text}`, { method: 'POST' })
+    assert.ok(status === 400 || status === 410, `${status} for ${text}`)
+  }
 }
 
 module.exports = {
