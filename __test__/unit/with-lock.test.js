@@ -151,3 +151,16 @@ test('the reason with which a release aborts the signal names the key, and leave
   assert.ok(reason instanceof Error && reason.message.includes(key), reason)
   assert.equal(Error.stackTraceLimit, stackTraceLimit)
 })
+
+test('the errors for no keys and for too many say what to do, and sorted calls for 64 keys each do not deadlock', async (t) => {
+  const redlock = createRedlock(t, 'memory', { wait: 60_000 })
+  const prefix = uniqueKey()
+  const listKeys = (length, step) => Array.from({ length }, (_, index) => `${prefix}:${index * step}`)
+  await assert.rejects(redlock.withLock([], 5000, assert.fail), /RangeError.*add a key that every call has/)
+  await assert.rejects(redlock.withLock(listKeys(65, 1), 5000, assert.fail), /RangeError.*sort them, and nest/)
+
+  const lockAll = (keys) =>
+    keys.length === 0 || redlock.withLock(keys.slice(0, 64), 60_000, () => lockAll(keys.slice(64)))
+  const carts = [listKeys(200, 1), listKeys(70, 3), listKeys(130, 2).slice(20), listKeys(200, 1).slice(50)]
+  assert.deepEqual(await Promise.all(carts.map((keys) => lockAll(keys.sort()))), [true, true, true, true])
+})

@@ -25,7 +25,12 @@ export function validateLockKey(key: unknown): string[] {
   const { MAX_KEYS } = loadNative()
   const keys = [...new Set(key)]
   if (keys.length === 0 || keys.length > MAX_KEYS) {
-    throw outOfRange('key', `have between 1 and ${MAX_KEYS} different keys when it is an array`, key)
+    const error = outOfRange('key', `have between 1 and ${MAX_KEYS} different keys when it is an array`, key)
+    error.message +=
+      keys.length === 0
+        ? ". If there may be nothing to lock, add a key that every call has, such as the order's own"
+        : `. To lock more, sort them, and nest one call for each ${MAX_KEYS}`
+    throw error
   }
 
   for (let i = 0; i < key.length; i += 1) validateKey(key[i], `key[${i}]`)
