@@ -99,6 +99,19 @@ test('every npm script that a page about this repository or a workflow names exi
   }
 })
 
+// Each build rewrites binding.d.ts from the addon, and compiles lib/ against it. So `#[cfg]` may only stand on what napi does
+// not see: private items and statements. Only debug builds, which do not write that file, may export more.
+test('the addon declares the same functions and types on every platform', () => {
+  const condition = /^ *#!?\[cfg(?:_attr)?\((?!debug_assertions\)|test\b).*\n((?: *(?:#\[|\/\/).*\n)*) *(.*)/gm
+  const isPrivate = /^(use |const |static |fn |let |\w+\(.*\);$)/
+
+  for (const file of listFiles('src').filter((name) => name.endsWith('.rs'))) {
+    for (const [text, attributes, item] of read(file).matchAll(condition)) {
+      assert.ok(isPrivate.test(item) && !/\bnapi\b/.test(attributes), `${file} has a conditional export:\n${text}`)
+    }
+  }
+})
+
 test('every mutant still fits the code that it changes, so the nightly run can plant it', async () => {
   const { plantMutants } = await import('../../scripts/support/mutants.mjs')
   assert.doesNotThrow(plantMutants)

@@ -257,9 +257,5 @@ function voteError(code: VoteCode, message: string): Error {
 
 /** Returns false if there is no way to find out. */
 function isClosedByPeer(descriptor: number | undefined): boolean {
-  try {
-    return descriptor !== undefined && loadNative().isPeerClosed(descriptor)
-  } catch {
-    return false
-  }
+  return typeof descriptor === 'number' && loadNative().isPeerClosed(descriptor)
 }
