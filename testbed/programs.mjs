@@ -9,7 +9,7 @@ const DEBIAN_POSTGRES = '/usr/lib/postgresql'
 export function findProgram(name) {
   return (
     folders()
-      .map((folder) => join(folder, name))
+      .map((folder) => join(folder, process.platform === 'win32' ? `${name}.exe` : name))
       .find(isExecutable) ?? null
   )
 }

@@ -54,9 +54,16 @@ export async function ensureRustLints() {
   }
 }
 
-/** Rust links with the C compiler's driver, and the crate `ring` compiles C. */
+/**
+ * Rust links with the C compiler's driver, and the crate `ring` compiles C. On Windows, the compiler is not on the PATH, and
+ * cargo says itself if it cannot find one.
+ */
 export async function ensureCompiler({ install = true } = {}) {
   if (process.platform === 'win32' || (await readVersion('cc', ['--version']))) return
+  if (process.platform === 'darwin') {
+    throw new SetupError('A C compiler is needed and was not found: run "xcode-select --install".')
+  }
+
   const packages = ['gcc', 'libc6-dev']
   if (!install) throw notFoundError(packages, 'a C compiler')
   await installDebian(packages, 'a C compiler')
