@@ -2,6 +2,8 @@ name: Release
 
 # Pushing a tag v* builds, tests and publishes. A run by hand only builds and tests, even on a tag. One platform that fails
 # stops the release. CONTRIBUTING.md has the checklist, and the steps for the first release.
+#
+# No job restores a cache, because another workflow could have poisoned it.
 on:
   push:
     tags: ["v*"]
@@ -9,6 +11,10 @@ on:
 
 permissions:
   contents: read
+
+# Two releases that overlap could leave the wrong one as `latest`.
+concurrency:
+  group: release
 
 env:
   RUST_VERSION: "1.95"
@@ -34,9 +40,12 @@ jobs:
           - { host: windows-2025, target: x86_64-pc-windows-msvc, rustflags: -C target-feature=+crt-static }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version: ${{ env.NODE_VERSION }}
+          package-manager-cache: false
       - uses: dtolnay/rust-toolchain@3c5f7ea28cd621ae0bf5283f0e981fb97b8a7af9 # master
         with:
           toolchain: ${{ env.RUST_VERSION }}
@@ -45,6 +54,7 @@ jobs:
         uses: mlugg/setup-zig@d1434d08867e3ee9daa34448df10607b98908d29 # v2.2.1
         with:
           version: 0.14.1
+          use-cache: false
       - if: matrix.how == '--cross-compile'
         uses: taiki-e/install-action@ba47c86ac325773530516bb756137ac718732518 # v2.86.5
         with:
@@ -66,9 +76,12 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version: ${{ env.NODE_VERSION }}
+          package-manager-cache: false
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: addon-*
@@ -112,6 +125,8 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: package
@@ -125,6 +140,7 @@ jobs:
         uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version: 20
+          package-manager-cache: false
       # On macOS, this takes the Redis that Homebrew has. It only serves the test, and leaves no trace in the package.
       - if: "!matrix.image"
         run: node scripts/install-redis.mjs
@@ -140,14 +156,16 @@ jobs:
     environment: npm
     permissions:
       contents: read
-      # npm trusts this workflow, and its provenance statement
-      id-token: write
+      id-token: write # npm trusts this workflow, and its provenance statement
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           # its npm is 11.5.1 or later, which needs no token
           node-version: ${{ env.NODE_VERSION }}
+          package-manager-cache: false
           registry-url: https://registry.npmjs.org
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
