@@ -16,6 +16,21 @@ export function withQuartiles(values, format) {
 }
 
 /**
+ * Such as '1.04 (0.99–1.12), a tie': how `rates` compare, round by round, with those of the rival that has the best median.
+ * It is a tie if the quartiles that are shown include 1.
+ */
+export function compareWithBest(rates, rivals) {
+  const [best] = rivals.toSorted((a, b) => median(b) - median(a))
+  const ratios = rates.map((rate, round) => Number((rate / best[round]).toFixed(2)))
+  const isTie = percentile(ratios, 25) <= 1 && percentile(ratios, 75) >= 1
+
+  return withQuartiles(ratios, (ratio) => ratio.toFixed(2)) + (isTie ? ', a tie' : '')
+}
+
+/** The heading of a column of {@link compareWithBest}. */
+export const AGAINST_BEST = 'quorlock / best other'
+
+/**
  * Measures each contender once in each round. A slow minute of the machine thus affects all of them, and because the order
  * rotates, none profits from rates that are still climbing.
  *

@@ -10,6 +10,8 @@ import { withTimeout } from '../testbed/wait.js'
 import { startProcess } from './forked.mjs'
 import { NO_LOCK, OURS, titleOf } from './libraries.mjs'
 import {
+  AGAINST_BEST,
+  compareWithBest,
   median,
   percentile,
   showProgress,
@@ -47,12 +49,15 @@ export async function benchOrders({ isQuick }) {
     : { rounds: 21, windowMs: 1500, warmsUp: true }
   const machine = describeMachine(PEERS)
 
-  const summary = [['', ...CONTENDERS.map(titleOf)]]
+  const summary = [['', ...CONTENDERS.map(titleOf), AGAINST_BEST]]
   const details = []
   for (const execPath of isQuick ? [process.execPath] : NODE_VERSIONS.map(findNode)) {
     const version = execFileSync(execPath, ['--print', 'process.versions.node'], { encoding: 'utf8' }).trim()
     const sales = await measureAll(execPath, settings)
-    const table = [[`Node.js ${version}`, ...CONTENDERS.map(titleOf)], ...[...sales].flatMap(describeSale)]
+    const table = [
+      [`Node.js ${version}`, ...CONTENDERS.map(titleOf), AGAINST_BEST],
+      ...[...sales].flatMap(describeSale),
+    ]
 
     console.log(`\n${textTable(table)}`)
     details.push(table)
@@ -172,32 +177,34 @@ async function buy(port, buyer, isDone) {
 }
 
 /** A row of a table. `format` gets the figures of one contender in all rounds. */
-function rowOf(title, windows, format) {
-  return [title, ...CONTENDERS.map((id) => (windows.has(id) ? format(windows.get(id)) : 'oversells'))]
+function rowOf(title, windows, format, ratio = '') {
+  return [title, ...CONTENDERS.map((id) => (windows.has(id) ? format(windows.get(id)) : 'oversells')), ratio]
+}
+
+/** A row of orders per second. `format` gets the rates of one contender. */
+function rowOfRates(title, windows, format) {
+  const ratesOf = (id) => pick(windows.get(id), 'rate')
+  const ratio = compareWithBest(ratesOf(OURS), PEERS.map(ratesOf))
+  return rowOf(`orders per second, ${title}`, windows, (rounds) => format(pick(rounds, 'rate')), ratio)
 }
 
 const pick = (rounds, figure) => rounds.map((round) => round[figure])
 const formatMs = (ms) => `${thousands(ms)} ms`
 
 function summarize(sales, version) {
-  const medianOf = (figure, format) => (rounds) => format(median(pick(rounds, figure)))
   return [
-    rowOf(`orders per second, ${MANY.name}, ${version}`, sales.get(MANY), medianOf('rate', thousands)),
-    rowOf(`orders per second, ${ONE.name}, ${version}`, sales.get(ONE), medianOf('rate', thousands)),
-    rowOf(`99th percentile, ${ONE.name}, ${version}`, sales.get(ONE), medianOf('p99Ms', formatMs)),
+    ...[MANY, ONE].map((sale) =>
+      rowOfRates(`${sale.name}, ${version}`, sales.get(sale), (rates) => thousands(median(rates))),
+    ),
+    rowOf(`99th percentile, ${ONE.name}, ${version}`, sales.get(ONE), (rounds) =>
+      formatMs(median(pick(rounds, 'p99Ms'))),
+    ),
   ]
 }
 
 function describeSale([{ name }, windows]) {
-  const rateOf = (id) => median(pick(windows.get(id), 'rate'))
-  const bestRounds = windows.get(PEERS.toSorted((a, b) => rateOf(b) - rateOf(a))[0])
-  const toRatios = (rounds) => rounds.map(({ rate }, round) => rate / bestRounds[round].rate)
-
   return [
-    rowOf(`orders per second, ${name}`, windows, (rounds) => withQuartiles(pick(rounds, 'rate'), thousands)),
-    rowOf(`against the best other library, ${name}`, windows, (rounds) =>
-      withQuartiles(toRatios(rounds), (ratio) => ratio.toFixed(2)),
-    ),
+    rowOfRates(name, windows, (rates) => withQuartiles(rates, thousands)),
     rowOf(`50th percentile, ${name}`, windows, (rounds) => formatMs(median(pick(rounds, 'p50Ms')))),
     rowOf(`99th percentile, ${name}`, windows, (rounds) => formatMs(median(pick(rounds, 'p99Ms')))),
     rowOf(`refusals, ${name}`, windows, (rounds) => thousands(sum(pick(rounds, 'refusals')))),

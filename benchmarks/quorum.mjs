@@ -5,13 +5,14 @@ import { Cluster } from '../testbed/cluster.js'
 import { measureCrowd } from './crowd.mjs'
 import { measureDistinct } from './distinct.mjs'
 import { FENCED, libraries, OURS, PLAIN, titleOf } from './libraries.mjs'
-import { median, textTable, thousands, withQuartiles } from './measurements.mjs'
+import { AGAINST_BEST, compareWithBest, median, textTable, thousands, withQuartiles } from './measurements.mjs'
 import { delayNetwork } from './network.mjs'
 import { COMMANDS, compare, shown } from './processes.mjs'
 import { describeMachine, describeRun, tableOf, writeReadme, writeSection } from './results.mjs'
 
+const PEERS = libraries.slice(1)
 /** The README's call and the plain one differ only where the lock is all that a process does. */
-const CONTENDERS = [OURS, PLAIN, ...libraries.slice(1)]
+const CONTENDERS = [OURS, PLAIN, ...PEERS]
 const MANY = 512
 const BUYERS = 200
 const SHOPS = 4
@@ -22,7 +23,7 @@ export async function benchQuorum({ isQuick }) {
     ? { distinct: { rounds: 1, windowMs: 200 }, crowds: 1, competing: { counts: [2], seconds: 1 } }
     : { distinct: { rounds: 21, windowMs: 400 }, crowds: 3, competing: { counts: [4, 48], seconds: 6 } }
 
-  const machine = describeMachine(libraries.slice(1))
+  const machine = describeMachine(PEERS)
   const cluster = await Cluster.start()
   const single = await measureDistinct(CONTENDERS, cluster.urls, 1, settings.distinct)
   const many = await measureDistinct([...CONTENDERS, FENCED], cluster.urls, MANY, settings.distinct)
@@ -48,13 +49,24 @@ export async function benchQuorum({ isQuick }) {
   const sale = `${BUYERS} buyers, ${SHOPS} processes`
   const delay = `network delay of ${network.roundTripMs.toFixed(1)} ms`
   const tableOfRates = (format) => [
-    ['locks per second', ...CONTENDERS.map(titleOf)],
+    [
+      `locks per second, Node.js ${Number.parseInt(process.versions.node, 10)}`,
+      ...CONTENDERS.map(titleOf),
+      AGAINST_BEST,
+    ],
     ...[
       ['one at a time', single],
       [`${MANY} at once`, many],
       [`one at a time, ${delay}`, delayedSingle],
       [`${MANY} at once, ${delay}`, delayedMany],
-    ].map(([title, rates]) => [title, ...CONTENDERS.map((id) => format(rates.get(id)))]),
+    ].map(([title, rates]) => [
+      title,
+      ...CONTENDERS.map((id) => format(rates.get(id))),
+      compareWithBest(
+        rates.get(OURS),
+        PEERS.map((id) => rates.get(id)),
+      ),
+    ]),
   ]
   // These rows need the explanations in RESULTS.md, so the README leaves them out.
   const contention = [
