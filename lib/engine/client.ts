@@ -139,6 +139,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.inspect(key)
   }
 
+  get hasQuorum(): boolean {
+    return this.#finalStats?.hasQuorum ?? this.#nativeClient.hasQuorum()
+  }
+
   stats(): Stats {
     return this.#finalStats ?? decodeStats(this.#nativeClient.stats(), this)
   }

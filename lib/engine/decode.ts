@@ -55,7 +55,7 @@ export const REASONS_BY_CODE: Record<LossCode, LostReason> = {
 interface ClientView {
   readonly settings: Settings
   readonly names: readonly string[]
-  stats(): Stats
+  readonly hasQuorum: boolean
   findSlot(key: LockKey, id?: string, shared?: boolean): number | undefined
 }
 
@@ -108,7 +108,7 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
     const error = unavailableError(key, failure, names.length, native.quorum)
     const isClusterDown = countVotes(votes, 'faulted', 'CLUSTERDOWN') > 0 && countLiveNodes(votes) >= native.quorum
     // Nodes that still grant locks have only denied this call's key, which other processes may be allowed.
-    const isKeyDenied = countVotes(votes, 'faulted', 'NOPERM') > 0 && client.stats().hasQuorum
+    const isKeyDenied = countVotes(votes, 'faulted', 'NOPERM') > 0 && client.hasQuorum
     return detail.connecting || isClusterDown || isKeyDenied ? markUnprovenOutage(error) : error
   }
 

@@ -15,6 +15,8 @@ const PUBLIC_EVENTS: readonly (keyof RedlockEvents)[] = ['lost', 'nodeDown', 'no
 
 /** The part of an engine that serves some of the keys, with nodes and a quorum of its own. */
 export interface Partition {
+  /** The same as in `stats()`, which takes longer the more calls there have been at once. */
+  readonly hasQuorum: boolean
   stats(): Stats
 }
 

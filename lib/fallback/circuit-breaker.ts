@@ -2,8 +2,10 @@
 //
 // The breaker opens once a call has failed for lack of a quorum. Calls then go straight to the fallback for as long as the
 // engine has none, except that one call per second probes the primary first, because some faults only a real request shows
-// to have ended. Once the engine has a quorum again, every call probes, and the first vote closes the breaker. The engine's
-// word alone does not close it, because nodes that always reply too late seem to recover with each reply.
+// to have ended. As soon as the engine has a quorum again, every call goes to the primary.
+//
+// The breaker closes with the first vote, or once that quorum has lasted for a while. If it is lost before, the old outage
+// simply goes on, because nodes that always reply too late seem to recover with each reply.
 
 import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
 import { getFault } from '../errors/faults'
@@ -29,8 +31,10 @@ export class CircuitBreaker {
   #isWatchingCluster = false
   /** Why the breaker is open. Null while the primary grants the locks. */
   #outageError: QuorumUnavailableError | null = null
-  /** When the breaker opened, or a call last probed the primary. */
-  #probedAt = 0
+  /** Cancels the timer that closes the breaker. Null unless that timer is running. */
+  #cancelRecoveryTimer: (() => void) | null = null
+  /** While the breaker is open, the earliest time at which a call may probe the primary. */
+  #nextProbeAt = 0
 
   /** @param onVote called whenever a quorum has voted, which closes the breaker */
   constructor(primary: LockSource, partition: Partition, settings: Settings, onVote: () => void) {
@@ -43,30 +47,39 @@ export class CircuitBreaker {
 
   /** Whether calls go straight to the fallback. A quarantine ends without any event, so this looks at the nodes anew. */
   get skipsPrimary(): boolean {
-    return this.#outageError !== null && !this.#partition.stats().hasQuorum
+    return this.#outageError !== null && !this.#partition.hasQuorum
   }
 
   /** Gets the lock from the primary, or rejects with the error of an outage if the call should fall back. */
   acquire(request: LockRequest): Promise<Lease> {
-    if (this.#outageError === null) return this.#waitForPrimary(request)
-
-    const sinceProbeMs = this.#settings.clock.now() - this.#probedAt
-    if (sinceProbeMs < TIMING.probeInterval && this.skipsPrimary) return Promise.reject(this.#outageError)
-    if (sinceProbeMs < TIMING.outageMemory) return this.#probePrimary(request, this.#outageError)
-
-    // The nodes may have been back since, and a new outage may be brief. If the old one lasts, `#outage` ends the wait.
-    this.#outageError = null
-    return this.#waitForPrimary(request)
+    const outageError = this.skipsPrimary ? this.#outageError : null
+    return outageError === null ? this.#waitForPrimary(request) : this.#probePrimary(request, outageError)
   }
 
   open(outageError: QuorumUnavailableError): void {
-    if (this.#outageError === null) this.#probedAt = this.#settings.clock.now()
     this.#outageError = outageError
+    this.#watchRecovery()
   }
 
   #close(): void {
     this.#outageError = null
+    this.#watchRecovery()
     this.#onVote()
+  }
+
+  /** Runs the recovery timer while the breaker is open although the engine has a quorum. */
+  #watchRecovery(): void {
+    if (this.#outageError === null || !this.#partition.hasQuorum) {
+      this.#cancelRecoveryTimer?.()
+      this.#cancelRecoveryTimer = null
+      return
+    }
+
+    const forgetOutage = () => {
+      this.#cancelRecoveryTimer = null
+      this.#outageError = null
+    }
+    this.#cancelRecoveryTimer ??= this.#settings.clock.after(TIMING.recoveredAfter, forgetOutage, { unref: true })
   }
 
   /** Asks the primary even if the breaker is open. */
@@ -93,11 +106,13 @@ export class CircuitBreaker {
   }
 
   /**
-   * Makes a single attempt on the primary. Rejects with an outage, which sends the call to the fallback, if neither that
-   * attempt nor the engine shows a quorum.
+   * Lets one call per interval make a single attempt on the primary. Rejects with `outageError`, which sends the call to
+   * the fallback, if no probe is due or the probe shows no quorum.
    */
   async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
-    this.#probedAt = this.#settings.clock.now()
+    const now = this.#settings.clock.now()
+    if (now < this.#nextProbeAt) throw outageError
+    this.#nextProbeAt = now + TIMING.probeInterval
 
     try {
       return await this.askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
@@ -118,9 +133,10 @@ export class CircuitBreaker {
 
   /**
    * A call that is waiting for a holder would notice an outage late. So this watches the nodes, and sends such calls to
-   * the fallback once the quorum has been missing for `TIMING.fallbackAfter`.
+   * the fallback once the quorum has been missing for `TIMING.fallbackAfter`, or at once if the breaker is open.
    */
   handleNodeChange(): void {
+    this.#watchRecovery()
     if (this.#outage.signal.aborted) this.#outage = new AbortController()
 
     if (this.#detectOutage() === null) {
@@ -140,7 +156,8 @@ export class CircuitBreaker {
       const failedNodes = unavailableNodes.map(toFailedNode)
       this.#outage.abort(noMajorityError(failedNodes, this.#partition.stats().nodes.length, 'lock'))
     }
-    this.#cancelOutageTimer ??= this.#settings.clock.after(TIMING.fallbackAfter, abortWaitingCalls, { unref: true })
+    const delayMs = this.#outageError === null ? TIMING.fallbackAfter : 0
+    this.#cancelOutageTimer ??= this.#settings.clock.after(delayMs, abortWaitingCalls, { unref: true })
   }
 
   /** A node that waits for its cluster is down already, so no event would tell us if its server failed as well. */

@@ -177,8 +177,8 @@ export const TIMING = {
   /** While a `FallbackLock` is degraded, one call in each such interval probes the nodes. */
   probeInterval: 1000,
 
-  /** A `FallbackLock` that has had no call for this long forgets why it fell back. */
-  outageMemory: 30_000,
+  /** How long a quorum must have been back before a `FallbackLock` takes its next loss for a new outage. */
+  recoveredAfter: 2000,
 }
 
 /** A `tryWithLock` whose outcome is inconclusive keeps retrying for at least this long. */

@@ -136,7 +136,7 @@ test('a call that probes the recovered nodes tries again if the event loop is bl
 })
 
 test('nodes whose replies are always too late seem to recover again and again, but calls do not wait for them anew', async (t) => {
-  overrideTiming(t, { fallbackAfter: 600_000 })
+  overrideTiming(t, { fallbackAfter: 600_000, recoveredAfter: 600_000 })
   const proxies = await startProxies(t, cluster)
   const redlock = await connectAllNodes(t, getUrls(proxies), { fallback: 'local', nodeTimeout: 250 })
   for (const proxy of proxies) proxy.toClient.delay(600)

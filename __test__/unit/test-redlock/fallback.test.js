@@ -30,7 +30,7 @@ test('after an outage, all calls that arrive together ask the nodes, and the nex
     await nodes.failNodes(3)
     assert.equal(await fallsBack('key', 0), true)
     await nodes.failNodes(0)
-    await nodes.advance(60_000)
+    await nodes.advance(2500)
   }
 
   await liveThroughOutage()
