@@ -70,11 +70,9 @@ export class CallAttempts {
     for (const attempts of this.#own.values()) Object.assign(attempts, { failure, unansweredSince: null })
   }
 
-  /** Returns the fault that holds up the calls ahead of this one, or null if they have met none or hold a key. */
+  /** Returns the fault that holds up the calls ahead of this one, or null if they have met none. A held key has no fault. */
   findFault(hasWaited: boolean): Error | null {
-    const keys = [...this.#own.values()]
-    if (keys.some(({ holderCount }) => holderCount > 0)) return null
-
+    const keys = [...this.#own.values()].filter(({ holderCount }) => holderCount === 0)
     const failure = keys.find(({ failure }) => failure !== null)?.failure
     if (failure) return failure
 
