@@ -72,7 +72,7 @@ async function chooseNodes() {
     console.log('On the nodes in QUORLOCK_NODES. They are yours, so the demo kills none.')
     return { nodes: given }
   }
-  if (!memory && findProgram('redis-server')) {
+  if (!memory && (process.env.QUORLOCK_TEST_REDIS_SERVER || findProgram('redis-server'))) {
     const servers = await Promise.all([1, 2, 3].map(() => RedisServer.start()))
     const nodes = servers.map(({ url }) => url)
     console.log(`In ${options.processes} processes, on three Redis nodes started for this: ${nodes.join(', ')}`)
