@@ -157,7 +157,10 @@ test('the errors for no keys and for too many say what to do, and sorted calls f
   const prefix = uniqueKey()
   const listKeys = (length, step) => Array.from({ length }, (_, index) => `${prefix}:${index * step}`)
   await assert.rejects(redlock.withLock([], 5000, assert.fail), /RangeError.*add a key that every call has/)
-  await assert.rejects(redlock.withLock(listKeys(65, 1), 5000, assert.fail), /RangeError.*sort them, and nest/)
+  await assert.rejects(
+    redlock.withLock(listKeys(65, 1), 5000, assert.fail),
+    /RangeError.*remove duplicates, sort them, and nest/,
+  )
 
   const lockAll = (keys) =>
     keys.length === 0 || redlock.withLock(keys.slice(0, 64), 60_000, () => lockAll(keys.slice(64)))

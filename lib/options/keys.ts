@@ -29,7 +29,7 @@ export function validateLockKey(key: unknown): string[] {
     error.message +=
       keys.length === 0
         ? ". If there may be nothing to lock, add a key that every call has, such as the order's own"
-        : `. To lock more, sort them, and nest one call for each ${MAX_KEYS}`
+        : `. To lock more, remove duplicates, sort them, and nest one call for each ${MAX_KEYS}`
     throw error
   }
 
