@@ -12,7 +12,8 @@ if (requested === undefined) fail('Name the version, as in: npm run release:vers
 
 // npm validates the version, and writes it into package.json and package-lock.json.
 const previous = readVersion()
-const { code, output } = await runCommand('npm', ['version', requested, '--no-git-tag-version', '--allow-same-version'])
+const flags = ['--no-git-tag-version', '--allow-same-version', '--loglevel=error']
+const { code, output } = await runCommand('npm', ['version', requested, ...flags])
 if (code !== 0) fail(output)
 const version = readVersion()
 
