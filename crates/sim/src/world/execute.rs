@@ -160,7 +160,14 @@ impl Simulation {
         let tickets_before = self.tickets_on(server);
         self.servers[server].start(self.now, data_loss);
         for ticket in self.tickets_on(server) {
-            self.tickets[ticket].is_restored |= !tickets_before.contains(&ticket);
+            let record = &mut self.tickets[ticket];
+            record.is_restored |= !tickets_before.contains(&ticket);
+
+            // A clock that was set back keeps a ticket beyond its ttl, and no receiver waits that long for a server.
+            let is_overdue = self.now > record.began_at + record.ticket.ttl.as_nanos() as Time;
+            if is_overdue && self.plan.has_large_clock_jump() {
+                record.stored_on.retain(|other| *other != server);
+            }
         }
 
         if self.is_healed {

@@ -19,7 +19,8 @@ pub(crate) struct TicketRecord {
     pub(crate) validity: Time,
     /// How many calls have started with this ticket.
     pub(crate) receiver_count: usize,
-    /// The servers that had the ticket when the first of those calls started, unless it has been put back there since.
+    /// The servers from which the receiver has to remove the ticket: those that had it when the first of those calls
+    /// started, unless it has been put back there since, or they were down until its ttl had passed.
     pub(crate) stored_on: Vec<usize>,
     /// The call that has redeemed it, and the incarnation of that call's process.
     pub(crate) redeemed_by: Option<(usize, u32)>,
