@@ -176,6 +176,12 @@ class RedisServer {
     )
   }
 
+  /** How many connections have a name that contains `text`. From 7.2 on, a line repeats the name as `lib-name`. */
+  async countConnections(text) {
+    const list = await this.command('CLIENT', 'LIST')
+    return [...list.matchAll(/ name=(\S*)/g)].filter(([, name]) => name.includes(text)).length
+  }
+
   /** Waits until the server reports an uptime of at least this many seconds. */
   async waitForUptime(seconds) {
     const readUptime = async () => Number(/uptime_in_seconds:(\d+)/.exec(await this.command('INFO', 'server'))[1])

@@ -249,15 +249,14 @@ test('a shard stays up in stats() while close() waits for a holder', async (t) =
 
 test('an instance has 16 connections with sharded and one without it, and close() ends them all', async (t) => {
   const server = await startOneShard(t)
-  const countConnections = async () => (await server.command('CLIENT', 'LIST')).split('counted').length - 1
 
   for (const [options, count] of [
     [{ sharded: true }, 16],
     [{ sharded: false, keyPrefix: '{locks}:' }, 1],
   ]) {
     const redlock = await connectRedlock(t, server.url, { ...options, clientName: 'counted' })
-    await waitFor(async () => (await countConnections()) === count, { what: `${count} connections` })
+    await waitFor(async () => (await server.countConnections('counted')) === count, { what: `${count} connections` })
     await redlock.close()
-    await waitFor(async () => (await countConnections()) === 0)
+    await waitFor(async () => (await server.countConnections('counted')) === 0)
   }
 })

@@ -45,8 +45,8 @@ const situations = [
   ['a TLS handshake gets no answer', listener('rediss', () => {}), /no answer within 2000 ms \(connectTimeout\)$/],
   ['the server has no TLS', async (t) => (await start(t)).url.replace('redis', 'rediss'), /write redis:\/\/$/],
   ['a password is missing', async (t) => (await start(t, { password: 'a' })).url, /without a password$/],
-  ['the EVAL command is disabled', withoutCommand('EVAL'), /unknown command 'EVAL'$/],
-  ['the SET command is disabled', withoutCommand('SET'), /unknown command 'SET'$/],
+  ['the EVAL command is disabled', withoutCommand('EVAL'), /unknown command ['`]EVAL['`]$/],
+  ['the SET command is disabled', withoutCommand('SET'), /unknown command ['`]SET['`]$/],
   [
     'the request quota of a provider is used up',
     listener('redis', says('-ERR max daily request limit exceeded\r\n')),
