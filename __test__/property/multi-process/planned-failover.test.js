@@ -7,6 +7,7 @@
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
+const { isBeforeRedis7 } = require('../../../testbed/redis-server')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { getLongestGap, startLoad } = require('./continuous-load')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
@@ -71,7 +72,10 @@ describe('planned failovers', SIDE_BY_SIDE, () => {
       if (FAILOVERS > 1)
         for (const server of servers) await server.command('CONFIG', 'SET', 'cluster-node-timeout', 3000)
 
-      await lockThroughFailovers(t, { nodes: servers[0].url, keyPrefix }, async () => {
+      // Redis 6 leaves a write that arrives during the failover unanswered for 10 s, so the client's timeout ends the gap.
+      const timeouts = isBeforeRedis7() ? { nodeTimeout: 1000 } : {}
+
+      await lockThroughFailovers(t, { nodes: servers[0].url, keyPrefix, ...timeouts }, async () => {
         const [, next] = pair
         if (FAILOVERS > 1) await sleep(3000)
         await waitFor(() => isInSync(next), LONG_DEADLINE)
