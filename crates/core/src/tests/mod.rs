@@ -22,6 +22,7 @@ mod node;
 mod outdated;
 mod overtime;
 mod probation;
+mod processes;
 mod refusing;
 mod release;
 mod remote_queue;
