@@ -13,10 +13,9 @@ const { SOON, TTL, createExclusiveCallback, repeatCallsUntil, connectInstances }
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 /** Lets both processes ask for one key, until the one with single calls has had it five times. */
-async function expectTurns(t, busyNodes, singleNodes, otherKeys = []) {
+async function expectTurns(t, busyNodes, singleNodes, { key = uniqueKey(), otherKeys = [] } = {}) {
   const [busy] = await connectInstances(t, busyNodes, 1)
   const [, single] = await connectInstances(t, singleNodes, 2)
-  const key = uniqueKey()
   const callback = createExclusiveCallback(20)
 
   const busyCall = () => busy.withLock([key, ...otherKeys], TTL, callback, { wait: 3 * SOON })
@@ -61,7 +60,17 @@ describe('a busy process does not starve another', SIDE_BY_SIDE, () => {
 
   test('a process that keeps locking two keys together does not starve another one that wants only one of them', async (t) => {
     const cluster = await startCluster(t)
-    await expectTurns(t, cluster.urls, await startDistantNodes(t, cluster, 4), [uniqueKey()])
+    await expectTurns(t, cluster.urls, await startDistantNodes(t, cluster, 4), { otherKeys: [uniqueKey()] })
+  })
+
+  test('a busy process does not starve another one, whichever node is out of memory', async (t) => {
+    const { servers, urls } = await startCluster(t)
+    const key = uniqueKey()
+    for (const server of servers) {
+      await server.command('CONFIG', 'SET', 'maxmemory', 1)
+      await expectTurns(t, urls, urls, { key })
+      await server.command('CONFIG', 'SET', 'maxmemory', 0)
+    }
   })
 
   const withoutNode = async (urls, node) => urls.with(node, `redis://127.0.0.1:${await freePort()}`)

@@ -244,7 +244,7 @@ impl EngineContext {
         WaiterId::new(channel, self.key_prefix(client), call.slot, call.generation)
     }
 
-    /// The voting nodes that can notify this client.
+    /// The nodes that can enqueue and notify this client's waiters.
     pub(crate) fn notifying_nodes(&self, client: ClientId) -> NodeMask {
         self.notifications.notifying_nodes(self.nodes(), self.key_prefix(client), self.now())
     }

@@ -66,9 +66,9 @@ impl Notifications {
         }
     }
 
-    /// The voting nodes that can notify the waiters with this prefix.
+    /// The nodes that can enqueue and notify the waiters with this prefix.
     pub(crate) fn notifying_nodes(&self, nodes: &NodeTable, key_prefix: &str, now: Instant) -> NodeMask {
-        let can_notify = |node: &usize| nodes.error(*node).is_none() && self.channel(*node).is_some();
+        let can_notify = |node: &usize| nodes.is_granting(*node) && self.channel(*node).is_some();
         (0..nodes.len()).filter(can_notify).collect::<NodeMask>() - self.refusing_nodes(key_prefix, now)
     }
 

@@ -507,6 +507,11 @@ impl NodeTable {
         self.write_refusals[node].as_ref()
     }
 
+    /// Whether the node votes and accepts writes.
+    pub(crate) fn is_granting(&self, node: usize) -> bool {
+        self.error(node).is_none() && self.write_refusals[node].is_none()
+    }
+
     /// Why the node would grant no lock: it cannot vote, or it refuses writes.
     pub(crate) fn grant_error(&self, node: usize, now: Instant) -> Option<NodeError> {
         self.error_at(node, now).or_else(|| self.write_refusals[node].clone())

@@ -23,6 +23,7 @@ mod outdated;
 mod overtime;
 mod probation;
 mod processes;
+mod queue_faults;
 mod refusing;
 mod release;
 mod remote_queue;

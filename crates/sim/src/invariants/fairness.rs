@@ -7,7 +7,7 @@ use quorlock_core::key_layout::INTENT_SUFFIX;
 
 use super::key_indices;
 use crate::clock::{MS, Time};
-use crate::plan::{Fault, FaultKind, Trigger};
+use crate::plan::{FaultKind, Trigger};
 use crate::simulation::Simulation;
 use crate::world::call::{Call, KEYS, permit_key};
 use crate::world::link::Link;
@@ -68,21 +68,11 @@ impl Simulation {
         }
     }
 
-    /// Whether the queue cannot be fair at the moment. A paused or stalled process may hold one of the keys, a server
-    /// without memory has no queue, and it takes time to notice that the server with the queue has failed.
+    /// Whether the queue cannot be fair at the moment. A paused or stalled process may hold one of the keys, and it
+    /// takes time to notice that the server with the queue has failed.
     fn is_overtaking_excused(&self) -> bool {
         self.processes.iter().any(|process| process.is_paused || process.is_stalled)
-            || self.plan.faults.iter().any(|fault| self.may_keep_waiters_out_of_queue(fault))
             || self.last_server_failure().is_some_and(|at| self.now < at + self.failure_detection_time())
-    }
-
-    /// Whether this fault leaves a server without memory now, or did so recently. A waiter that the server could not
-    /// enqueue tries again only at its next poll.
-    fn may_keep_waiters_out_of_queue(&self, fault: &Fault) -> bool {
-        let (FaultKind::OutOfMemory { duration, .. }, Trigger::At(at)) = (fault.kind, fault.trigger) else {
-            return false;
-        };
-        (at..at + duration + self.longest_poll_interval()).contains(&self.now)
     }
 
     /// Checks `succession`: for how long each set of keys has been free while a waiter could have been notified.
