@@ -34,11 +34,7 @@ impl Acquisition {
     /// Whether the call `ahead` of this one is held up by a fault, and not by a rival.
     pub(crate) fn is_behind_failing_call(&self, ahead: &Acquisition, context: &EngineContext) -> bool {
         let has_found_outage = ahead.failed_round().is_some_and(|round| round.outage.is_some());
-        // A call that yields enqueues itself before its first round, so that request may be all that it has tried.
-        let is_shut_out = ahead.failed_round().is_none() && ahead.is_asleep() && ahead.remote.has_failed_to_enqueue();
-        let has_met_fault = is_shut_out || self.has_waited_in_silence(Some(ahead), context);
-
-        has_found_outage || (has_met_fault && !ahead.sleeps_behind_holder())
+        has_found_outage || (!ahead.sleeps_behind_holder() && self.has_waited_in_silence(Some(ahead), context))
     }
 
     /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least 90 %

@@ -56,8 +56,6 @@ pub(super) struct RemoteWait {
 struct Entries {
     /// The call is in the remote queues, or the requests that enqueue it are on their way.
     is_queued: bool,
-    /// A node has answered one of the latest of those requests with an error.
-    has_failed: bool,
     /// The keys for which the call has last enqueued itself.
     keys: KeyMask,
     /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
@@ -116,7 +114,6 @@ impl RemoteWait {
             waiting_since: now,
             entries: Entries {
                 is_queued: false,
-                has_failed: false,
                 keys: KeyMask::NONE,
                 nodes: NodeMask::default(),
                 uses_all_nodes: false,
@@ -131,10 +128,6 @@ impl RemoteWait {
 
     pub(super) fn is_queued(&self) -> bool {
         self.entries.is_queued
-    }
-
-    pub(super) fn has_failed_to_enqueue(&self) -> bool {
-        self.entries.has_failed
     }
 
     pub(super) fn was_notified(&self) -> bool {
@@ -231,7 +224,6 @@ impl RemoteWait {
         debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
 
         self.entries.keys = awaited_keys;
-        self.entries.has_failed = false;
 
         let mut queues: Vec<_> = self.list_queues(context.common, params, handle).into_iter().enumerate().collect();
         queues.retain(|(key_index, _)| self.entries.keys.contains(*key_index));
@@ -354,7 +346,6 @@ impl RemoteWait {
     /// A node has replied to an enqueue request with an error.
     pub(super) fn on_enqueue_failed(&mut self, context: &mut EngineContext, node: usize, reply: &Reply) {
         let kind = reply.error().map(|error| error.kind);
-        self.entries.has_failed = true;
 
         // A call that still counts as queued is enqueued again as soon as the connection is back.
         self.entries.is_queued &= kind == Some(NodeErrorKind::Connect);

@@ -362,7 +362,7 @@ impl Acquisition {
 
         let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
             self.remote.on_enqueue_failed(context.common, node, reply);
-            return self.schedule_retry(context, *HEAD_CHECK_INTERVAL.end());
+            return self.schedule_retry(context, self.delay_without_queue(context.common));
         };
         context.common.record_enqueued(self.client);
 
@@ -374,6 +374,18 @@ impl Acquisition {
         self.variations.permits.set_hint(permit);
         let delay = self.remote.on_key_free(context.common, node, key_index, had_granted);
         self.schedule_retry(context, delay)
+    }
+
+    /// How long a call that a queue has turned away waits for its next round.
+    ///
+    /// Before its first round, it knows of neither a holder nor an outage, and neither do the calls behind it. So it only
+    /// lets its process finish yielding, like a call that has no queue to try.
+    fn delay_without_queue(&self, context: &EngineContext) -> Duration {
+        if self.rounds > 0 {
+            return *HEAD_CHECK_INTERVAL.end();
+        }
+        let yield_until = context.local_queues.time_slice(&self.queues).yield_until;
+        yield_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(context.now()))
     }
 
     /// The call is enqueued behind `ahead` waiters, and the key expires after `remaining` on the queue's node.

@@ -1,6 +1,6 @@
 //! The remote queue beside a node that is connected, but does not let waiters in.
 
-use super::fixture::{long_wait, ms};
+use super::fixture::{CONTENDED, UNAVAILABLE, long_wait, ms};
 use super::processes::Processes;
 use crate::{AcquireParams, RetryPolicy};
 
@@ -55,5 +55,32 @@ fn processes_share_a_key_evenly_whichever_nodes_run_out_of_memory_one_after_the_
                 );
             }
         }
+    }
+}
+
+#[test]
+fn behind_a_call_that_begins_in_the_queue_a_key_is_busy_if_it_is_held_and_unavailable_if_no_quorum_works() {
+    let busy = [&[][..], &[0], &[1], &[2]].map(|full_nodes| (full_nodes, CONTENDED));
+    let unavailable = [&[0, 1][..], &[0, 2], &[1, 2], &[0, 1, 2]].map(|full_nodes| (full_nodes, UNAVAILABLE));
+
+    for (full_nodes, expected) in busy.into_iter().chain(unavailable) {
+        let mut processes = Processes::new(2);
+        processes.acquire(1, long_wait("k"));
+        let first = processes.take_only_grant();
+        processes.acquire(0, long_wait("k"));
+        processes.advance(ms(100));
+
+        // This release notifies process 0, so the next call of process 1 enqueues itself before its first round.
+        processes.release(first);
+        let rival = processes.take_only_grant();
+        if expected == UNAVAILABLE {
+            processes.release(rival);
+        }
+        full_nodes.iter().for_each(|node| processes.nodes[*node].set_out_of_memory(true));
+        processes.acquire(1, long_wait("k"));
+
+        let behind = processes.acquire(1, waiting_for(20));
+        let outcome = processes.on(1, |fixture| fixture.run_until_event(behind, ms(100)));
+        assert_eq!(outcome, expected, "nodes {full_nodes:?} are full");
     }
 }

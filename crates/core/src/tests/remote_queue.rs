@@ -1,7 +1,7 @@
 //! The remote queue, which orders the waiters of different processes: who is notified next, and what happens if that
 //! waiter does not react.
 
-use super::fixture::{TIMED_OUT, long_wait, ms, multi_key};
+use super::fixture::{long_wait, ms, multi_key};
 use super::node::TestNode;
 use super::processes::Processes;
 use crate::key_layout::INTENT_SUFFIX;
@@ -203,28 +203,6 @@ fn a_process_that_has_yielded_notices_when_the_next_holder_dies() {
     processes.frozen.push(dead);
     processes.advance(ms(400));
     assert_eq!((dead, processes.take_only_grant().0), (1, 0));
-}
-
-#[test]
-fn a_call_is_not_told_that_its_key_is_busy_if_the_call_ahead_has_only_failed_to_enqueue() {
-    let mut processes = Processes::new(2);
-    processes.acquire(1, long_wait("k"));
-    let first = processes.take_only_grant();
-    processes.acquire(0, long_wait("k"));
-    processes.advance(ms(100));
-    processes.release(first);
-    let second = processes.take_only_grant();
-    processes.release(second);
-    processes.nodes.iter_mut().for_each(|node| node.set_out_of_memory(true));
-
-    // Process 1 has yielded the key, so its next call begins in the queue.
-    processes.acquire_count = 0;
-    processes.acquire(1, long_wait("k"));
-    assert_eq!(processes.acquire_count, 0);
-
-    let short_wait = AcquireParams { retry: RetryPolicy::new(ms(20), ms(50), ms(50)), ..long_wait("k") };
-    let behind = processes.acquire(1, short_wait);
-    assert_eq!(processes.on(1, |fixture| fixture.run_until_event(behind, ms(100))), TIMED_OUT);
 }
 
 #[test]

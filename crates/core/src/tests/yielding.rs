@@ -3,8 +3,8 @@
 
 use super::fixture::{CONTENDED, Fixture, config, long_wait, ms, multi_key, params};
 use crate::{
-    AcquireParams, ClientEventKind, Config, EngineInput, LocalBlocker, LockId, RetryPolicy, SlotIndex, Ticket,
-    VoteReport,
+    AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LocalBlocker, LockId, NodeErrorKind, RetryPolicy,
+    SlotIndex, Ticket, VoteReport,
 };
 
 const TIME_SLICE_MS: u64 = 20;
@@ -54,6 +54,30 @@ fn a_process_that_has_transferred_a_key_yields_before_it_takes_the_key_again() {
     fixture.settle();
     assert!(is_free(&mut fixture, "k"));
     assert_eq!(fixture.run_until_event(again, ms(100)), ClientEventKind::Granted);
+}
+
+#[test]
+fn a_process_also_yields_when_it_has_just_found_out_that_the_queue_still_refuses_it() {
+    let mut fixture = Fixture::with_config(Config { time_slice: ms(TIME_SLICE_MS), ..config(3) });
+    for node in 0..3 {
+        fixture.step(EngineInput::Subscribed { node, channel: Some(ChannelId::new(1)) });
+        fixture.step(EngineInput::SubscriptionRefused { node, key_prefix: "".into() });
+    }
+    fixture.run_for(ms(60_000));
+
+    let holder = fixture.hold_lock(params("k", ms(1000)));
+    fixture.run_for(ms(TIME_SLICE_MS));
+    fixture.step(EngineInput::Release { slot: holder });
+    fixture.settle();
+    fixture.drain_events();
+
+    let next = fixture.acquire(long_wait("k"));
+    let queue_host = (0..3).find(|node| fixture.engine.has_requests(*node)).expect("the call tries the queue");
+    fixture.fail_requests(queue_host, NodeErrorKind::NoPerm);
+    fixture.run_for(ms(40));
+
+    assert!(is_free(&mut fixture, "k"));
+    assert_eq!(fixture.run_until_event(next, ms(20)), ClientEventKind::Granted);
 }
 
 #[test]
