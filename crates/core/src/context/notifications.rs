@@ -68,8 +68,8 @@ impl Notifications {
 
     /// The nodes that can enqueue and notify the waiters with this prefix.
     pub(crate) fn notifying_nodes(&self, nodes: &NodeTable, key_prefix: &str, now: Instant) -> NodeMask {
-        let can_notify = |node: &usize| nodes.is_granting(*node) && self.channel(*node).is_some();
-        (0..nodes.len()).filter(can_notify).collect::<NodeMask>() - self.refusing_nodes(key_prefix, now)
+        let subscribed = nodes.queue_hosts().iter().filter(|node| self.channel(*node).is_some());
+        subscribed.collect::<NodeMask>() - self.refusing_nodes(key_prefix, now)
     }
 
     /// The nodes whose queues the waiters with this prefix must not use at present.

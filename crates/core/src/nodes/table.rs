@@ -356,6 +356,18 @@ impl NodeTable {
         (0..self.len()).filter(|node| self.error(*node).is_none() && !self.is_connecting(*node)).count()
     }
 
+    /// The nodes that may have remote queues: those that vote and accept writes, since no other would let a waiter in.
+    ///
+    /// If they are no quorum, every voter is worth a try. Either nobody can get a lock, or a refusal has ended unnoticed,
+    /// and a waiter needs the queues of a quorum to meet the waiters of other processes.
+    pub(crate) fn queue_hosts(&self) -> NodeMask {
+        let granting: NodeMask = (0..self.len()).filter(|node| self.is_granting(*node)).collect();
+        if granting.len() >= self.quorum {
+            return granting;
+        }
+        (0..self.len()).filter(|node| self.error(*node).is_none()).collect()
+    }
+
     pub(crate) fn young_voters(&self) -> NodeMask {
         (0..self.len()).filter(|node| self.role(*node) == Role::YoungVoter).collect()
     }

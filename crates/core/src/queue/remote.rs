@@ -149,21 +149,17 @@ impl NotifyTask {
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
-/// The node that has the remote queue for a key, or `None` if no node grants locks. All permits of a key share one
-/// queue.
+/// The node that has the remote queue for a key, or `None` if no node can vote. All permits of a key share one queue.
 ///
-/// The node is chosen by rendezvous hashing (Thaler and Ravishankar, 1998): the node with the highest hash of its
-/// `run_id` and the key wins. Processes therefore agree however they name and order their nodes, and a node that drops
-/// out moves no queues but its own. A server that hides its `run_id` is represented by its index instead.
-///
-/// A node drops out if it cannot vote, or if it refuses writes and so would let no waiter in. Slow nodes are skipped,
-/// unless there is no other choice.
+/// The node is chosen by rendezvous hashing (Thaler and Ravishankar, 1998): of the [hosts](NodeTable::queue_hosts),
+/// the one with the highest hash of its `run_id` and the key wins. Processes therefore agree however they name and order
+/// their nodes, and a node that drops out moves no queues but its own. A server that hides its `run_id` is represented by
+/// its index instead. Slow nodes are skipped, unless there is no other choice.
 pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
     let (base, _) = parse_permit_key(key);
     let key_hash = base.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
 
-    let candidates = (0..nodes.len()).filter(|node| nodes.is_granting(*node));
-    candidates.max_by_key(|node| {
+    nodes.queue_hosts().iter().max_by_key(|node| {
         let server = nodes.run_id_prefix(*node).map_or(*node as u64, u64::from);
         (!nodes.is_slow(*node), mix(key_hash ^ server))
     })

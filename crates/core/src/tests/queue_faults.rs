@@ -2,7 +2,7 @@
 
 use super::fixture::{CONTENDED, UNAVAILABLE, long_wait, ms};
 use super::processes::Processes;
-use crate::{AcquireParams, RetryPolicy};
+use crate::{AcquireParams, NodeErrorKind, RetryPolicy};
 
 fn waiting_for(wait_ms: u64) -> AcquireParams {
     AcquireParams { retry: RetryPolicy::new(ms(wait_ms), ms(50), ms(1000)), ..long_wait("k") }
@@ -23,9 +23,13 @@ fn count_grants(processes: &mut Processes, hold_ms: u64, span_ms: u64) -> Vec<u6
     let end = processes.fixtures[0].now + ms(span_ms);
 
     while processes.fixtures[0].now < end {
-        let Some(holder @ (process, _)) = processes.take_grants().pop() else {
-            processes.advance(ms(1));
-            continue;
+        let holder @ (process, _) = match processes.take_grants()[..] {
+            [] => {
+                processes.advance(ms(1));
+                continue;
+            }
+            [holder] => holder,
+            ref holders => panic!("several holders: {holders:?}"),
         };
         counts[process] += 1;
         processes.advance(ms(hold_ms));
@@ -82,5 +86,26 @@ fn behind_a_call_that_begins_in_the_queue_a_key_is_busy_if_it_is_held_and_unavai
         let behind = processes.acquire(1, waiting_for(20));
         let outcome = processes.on(1, |fixture| fixture.run_until_event(behind, ms(100)));
         assert_eq!(outcome, expected, "nodes {full_nodes:?} are full");
+    }
+}
+
+#[test]
+fn a_process_that_cannot_find_out_that_nodes_have_room_again_still_gets_its_share() {
+    for full_nodes in [&[0][..], &[1], &[2], &[0, 1], &[0, 2], &[1, 2], &[0, 1, 2]] {
+        let mut processes = Processes::new(2);
+        full_nodes.iter().for_each(|node| processes.nodes[*node].set_out_of_memory(true));
+        processes.acquire(1, waiting_for(0));
+        processes.take_grants().into_iter().for_each(|holder| processes.release(holder));
+        full_nodes.iter().for_each(|node| processes.nodes[*node].set_out_of_memory(false));
+
+        // Its ACL denies the key of the write probes, so only a grant would end the refusals that it remembers.
+        processes.fixtures.iter_mut().for_each(|fixture| fixture.advance(ms(100)));
+        (0..3).for_each(|node| processes.fixtures[1].fail_requests(node, NodeErrorKind::KeyDenied));
+        for process in [0, 0, 1, 1] {
+            processes.acquire(process, waiting_for(60_000));
+        }
+
+        let counts = count_grants(&mut processes, 10, 1000);
+        assert!(counts.iter().all(|grants| *grants > 25), "{counts:?} after nodes {full_nodes:?} were full");
     }
 }
