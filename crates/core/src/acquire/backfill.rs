@@ -107,10 +107,11 @@ impl Acquisition {
         }
     }
 
-    /// Gives the kept keys back if a vote that arrives after the round refuses one of them.
-    pub(super) fn on_late_refusal(&mut self, context: &mut EngineContext, refused: KeyMask) {
+    /// Gives the kept keys back if the call turns out to have no claim to one of them: because a vote that arrives after
+    /// the round refuses it, or because another call of this process comes first.
+    pub(super) fn on_keys_blocked(&mut self, context: &mut EngineContext, blocked: KeyMask) {
         let kept = self.variations.backfill.as_ref().and_then(|backfill| backfill.kept.as_ref());
-        if kept.is_some_and(|lock| refused.iter().any(|key| key < lock.keys.len())) {
+        if kept.is_some_and(|lock| blocked.iter().any(|key| key < lock.keys.len())) {
             self.give_back_keys(context);
         }
     }
@@ -161,6 +162,9 @@ impl Acquisition {
         let period_end = Some(backfill.period_end).filter(|at| now < *at);
         if period_end.is_none() {
             self.give_back_keys(context);
+        } else if backfill.kept.is_some() {
+            // An earlier call may have returned to the queues. This one would wait for it, and keep it waiting.
+            self.on_keys_blocked(context, context.local_queues.blocking_keys(call, &self.queues));
         }
         earliest([self.timer(), period_end])
     }

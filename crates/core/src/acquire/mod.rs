@@ -547,7 +547,7 @@ impl Acquisition {
         let Some(vote) = reply.vote() else { return };
 
         self.round.on_late_vote(node, vote);
-        self.on_late_refusal(context.common, vote.refused);
+        self.on_keys_blocked(context.common, vote.refused);
         let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else { return };
         tally.record_vote(node, vote);
 

@@ -1,7 +1,7 @@
 //! A call for several keys that is blocked on one of them: whom it lets pass, and how it gets all its keys.
 
 use super::fixture::{Fixture, OTHER_LOCK, long_wait, ms, multi_key};
-use crate::{AcquireParams, ClientEventKind, EngineInput, SlotIndex};
+use crate::{AcquireParams, ClientEventKind, EngineInput, RetryPolicy, SlotIndex};
 
 impl Fixture {
     fn was_granted(&self, slot: SlotIndex) -> bool {
@@ -128,6 +128,25 @@ fn a_call_keeps_no_key_that_a_node_has_refused_however_late() {
         fixture.run_for(ms(10));
         assert_eq!(fixture.count_nodes_with("book"), 1, "node {refusing}");
     }
+}
+
+#[test]
+fn a_call_keeps_no_key_for_which_an_earlier_call_has_returned_to_the_queue() {
+    let polling = |keys| AcquireParams { retry: RetryPolicy::new(ms(5000), ms(10), ms(10)), ..multi_key(keys) };
+    let mut fixture = Fixture::new(3);
+    for node in &mut fixture.nodes {
+        node.set_forever("book", OTHER_LOCK);
+        node.set_forever("pen", OTHER_LOCK);
+    }
+    let earlier = fixture.acquire(polling(&["book", "ink"]));
+    fixture.run_for(ms(200));
+    fixture.acquire(polling(&["ink", "pen"]));
+    fixture.run_for(ms(5));
+    assert_eq!(fixture.count_nodes_with("ink"), 3, "the later call has passed, and its priority period lasts 100 ms");
+
+    fixture.nodes.iter_mut().for_each(|node| node.delete("book"));
+    fixture.run_for(ms(50));
+    assert!(fixture.was_granted(earlier));
 }
 
 #[test]
