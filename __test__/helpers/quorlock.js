@@ -50,6 +50,12 @@ async function connectRedlock(t, nodes, options = {}) {
  */
 const AS_OTHER_PROCESS = Object.freeze({ maxHold: 600_001 })
 
+/**
+ * With the restart guard, a new key prefix stops young servers from voting for all instances that share its connections,
+ * and they return one by one. These options give a test with such a prefix other connections than the tests beside it.
+ */
+const FOR_NEW_PREFIX = Object.freeze({ nodeTimeout: 5100 })
+
 /** Overrides the library's timing constants until the test ends. Existing instances may keep the old values. */
 function overrideTiming(t, times) {
   const before = { ...TIMING }
@@ -121,6 +127,7 @@ module.exports = {
   connectRedlock,
   connectAllNodes,
   AS_OTHER_PROCESS,
+  FOR_NEW_PREFIX,
   enableRestartGuard,
   overrideTiming,
   hasNoLeftoverKeys,

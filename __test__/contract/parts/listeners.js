@@ -5,7 +5,7 @@
 const { test } = require('node:test')
 const events = require('node:events')
 const assert = require('node:assert/strict')
-const { connectAllNodes, createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { connectAllNodes, createRedlock, FOR_NEW_PREFIX, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 module.exports = (backend) => {
@@ -36,8 +36,11 @@ module.exports = (backend) => {
 
   // Both instances share their connections, and the restart guard judges young servers again for each new prefix.
   test("a later instance with another keyPrefix emits 'nodeUp' for every node, and no 'nodeDown'", async (t) => {
-    await connectAllNodes(t, backend.nodes)
-    const redlock = createRedlock(t, backend.nodes, { keyPrefix: `${backend.keyPrefix ?? ''}later:` })
+    await connectAllNodes(t, backend.nodes, FOR_NEW_PREFIX)
+    const redlock = createRedlock(t, backend.nodes, {
+      ...FOR_NEW_PREFIX,
+      keyPrefix: `${backend.keyPrefix ?? ''}later:`,
+    })
     const up = new Set()
     const down = []
     redlock.on('nodeUp', ({ node }) => up.add(node)).on('nodeDown', (event) => down.push(event))

@@ -5,7 +5,13 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
-const { AS_OTHER_PROCESS, connectAllNodes, LockContendedError, uniqueKey } = require('../../helpers/quorlock')
+const {
+  AS_OTHER_PROCESS,
+  connectAllNodes,
+  FOR_NEW_PREFIX,
+  LockContendedError,
+  uniqueKey,
+} = require('../../helpers/quorlock')
 const { recordMessages } = require('../../integration/metrics/helpers')
 const { sleep, waitFor } = require('../../../testbed/wait')
 
@@ -62,14 +68,15 @@ module.exports = (backend) => {
   test('of two receivers that get the same ticket at once, exactly one wins, for each of 1,000 tickets', async (t) => {
     // Different timeouts give the instances separate connections.
     const [sender, ...receivers] = await Promise.all(
-      [5000, 5001, 5002].map((nodeTimeout) => connect(t, { nodeTimeout })),
+      [5001, 5002, 5003].map((nodeTimeout) => connect(t, { nodeTimeout })),
     )
 
     const race = async () => {
       const key = uniqueKey()
       const ticket = await transfer(sender, key)
-      // Until the slowest node has the ticket too, the receivers could get one vote each. An inspection waits for it.
-      await sender.inspectLock(key)
+      // If a node lacked the ticket, the receivers could get one vote each.
+      const nodesWithoutTicket = (await sender.inspectLock(key)).filter(({ inTransit }) => !inTransit)
+      assert.deepEqual(nodesWithoutTicket, [])
       const results = await Promise.allSettled(receivers.map((receiver) => receiver.acquire(key, TTL, { ticket })))
 
       assert.deepEqual(results.map(({ reason }) => reason?.reason ?? reason ?? 'won').sort(), ['ticket', 'won'])
@@ -170,7 +177,7 @@ module.exports = (backend) => {
   test('a ticket that is malformed, for another key or in an unsuitable call is refused, and stays good', async (t) => {
     const [redlock, prefixed] = await Promise.all([
       connect(t, { fencing: false }),
-      connect(t, { keyPrefix: `${backend.keyPrefix ?? ''}other:` }),
+      connect(t, { ...FOR_NEW_PREFIX, keyPrefix: `${backend.keyPrefix ?? ''}other:` }),
     ])
     const key = uniqueKey()
     const ticket = await transfer(redlock, key)
