@@ -1,193 +1,146 @@
-// Decides whether the calls for the keys of one partition are worth sending to the primary of a `FallbackLock`.
+// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. They all wait in the same
+// place and move together, so they keep their order.
 //
-// The breaker opens once a call has failed for lack of a quorum. Calls then go straight to the fallback for as long as the
-// engine has none, except that one call per second probes the primary first, because some faults only a real request shows
-// to have ended. As soon as the engine has a quorum again, every call goes to the primary.
-//
-// The breaker closes with the first vote, or once that quorum has lasted for a while. If it is lost before, the old outage
-// simply goes on, because nodes that always reply too late seem to recover with each reply.
+// This is a circuit breaker (Nygard, "Release It!"), but it follows the engine's view of the nodes instead of counting
+// failed calls. So it also acts while no call arrives, and for calls that are only waiting for a holder.
 
-import { isContention, isOutage, QuorumUnavailableError } from '../errors/classes'
+import type { QuorumUnavailableError } from '../errors/classes'
 import { getFault } from '../errors/faults'
 import { type FailedNode, noMajorityError } from '../errors/messages'
-import { countLiveNodes } from '../errors/votes'
 import type { Partition } from '../events/emitter'
-import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
-import { type LockRequest, type Settings, TIMING, withWait } from '../options/options'
-import { CombinedSignal } from '../runtime/abort-listeners'
-import type { NodeStats } from '../types'
+import { TIMING } from '../options/options'
+import type { Clock } from '../runtime/clock'
+import type { NodeStats, Stats } from '../types'
+import { Route } from './route'
+
+/** Calls wait at the fallback while the breaker is open, and at the nodes in every other state. */
+type State =
+  /** The nodes grant locks. */
+  | 'closed'
+  /** There is no quorum, but no outage either, because nodes are still connecting or only wait for their cluster. */
+  | 'undecided'
+  /** An outage has begun, which may be no more than a blip. */
+  | 'failing'
+  | 'open'
+  /** The quorum is back, but has granted no lock yet. If it is lost again, the old outage simply goes on. */
+  | 'halfOpen'
+
+/** What the states of the nodes amount to. */
+type Condition = 'quorum' | 'outage' | 'connecting' | 'clusterDown'
+
+/** The next state, by the present one and the condition of the nodes. */
+const TRANSITIONS: Record<State, Record<Condition, State>> = {
+  closed: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
+  undecided: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
+  failing: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
+  open: { quorum: 'halfOpen', outage: 'open', connecting: 'open', clusterDown: 'undecided' },
+  halfOpen: { quorum: 'halfOpen', outage: 'open', connecting: 'undecided', clusterDown: 'undecided' },
+}
+
+/**
+ * How long each state lasts, and what follows if the nodes have not changed by then. A state that follows itself only
+ * looks at them again, because not every change has an event: a quarantine may end without one, for example.
+ */
+const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State }>> = {
+  undecided: { after: 'recheckInterval', next: 'undecided' },
+  failing: { after: 'fallbackAfter', next: 'open' },
+  open: { after: 'recheckInterval', next: 'open' },
+  halfOpen: { after: 'recoveredAfter', next: 'closed' },
+}
 
 export class CircuitBreaker {
   readonly #primary: LockSource
   readonly #partition: Partition
-  readonly #settings: Settings
-  readonly #onVote: () => void
+  readonly #clock: Clock
 
-  /** Aborts the calls that are waiting for the primary, once an outage has lasted for `TIMING.fallbackAfter`. */
-  #outage = new AbortController()
-  /** Cancels the timer that aborts `#outage`. Null unless that timer is running. */
-  #cancelOutageTimer: (() => void) | null = null
-  #isWatchingCluster = false
-  /** Why the breaker is open. Null while the primary grants the locks. */
-  #outageError: QuorumUnavailableError | null = null
-  /** Cancels the timer that closes the breaker. Null unless that timer is running. */
-  #cancelRecoveryTimer: (() => void) | null = null
-  /** While the breaker is open, the earliest time at which a call may probe the primary. */
-  #nextProbeAt = 0
+  #state: State = 'closed'
+  #cancelTimeout: (() => void) | undefined
+  #route = new Route(null)
+  /** The nodes as the breaker last saw them. `stats()` is too slow to be read for every call. */
+  #nodes: readonly NodeStats[] = []
 
-  /** @param onVote called whenever a quorum has voted, which closes the breaker */
-  constructor(primary: LockSource, partition: Partition, settings: Settings, onVote: () => void) {
+  constructor(primary: LockSource, partition: Partition, clock: Clock) {
     this.#primary = primary
     this.#partition = partition
-    this.#settings = settings
-    this.#onVote = onVote
+    this.#clock = clock
     this.handleNodeChange()
   }
 
-  /** Whether calls go straight to the fallback. A quarantine ends without any event, so this looks at the nodes anew. */
-  get skipsPrimary(): boolean {
-    return this.#outageError !== null && !this.#partition.hasQuorum
-  }
-
-  /** Gets the lock from the primary, or rejects with the error of an outage if the call should fall back. */
-  acquire(request: LockRequest): Promise<Lease> {
-    const outageError = this.skipsPrimary ? this.#outageError : null
-    return outageError === null ? this.#waitForPrimary(request) : this.#probePrimary(request, outageError)
-  }
-
-  open(outageError: QuorumUnavailableError): void {
-    this.#outageError = outageError
-    this.#watchRecovery()
-  }
-
-  #close(): void {
-    this.#outageError = null
-    this.#watchRecovery()
-    this.#onVote()
-  }
-
-  /** Runs the recovery timer while the breaker is open although the engine has a quorum. */
-  #watchRecovery(): void {
-    if (this.#outageError === null || !this.#partition.hasQuorum) {
-      this.#cancelRecoveryTimer?.()
-      this.#cancelRecoveryTimer = null
-      return
-    }
-
-    const forgetOutage = () => {
-      this.#cancelRecoveryTimer = null
-      this.#outageError = null
-    }
-    this.#cancelRecoveryTimer ??= this.#settings.clock.after(TIMING.recoveredAfter, forgetOutage, { unref: true })
-  }
-
-  /** Asks the primary even if the breaker is open. */
-  async askPrimary(request: LockRequest): Promise<Lease> {
-    try {
-      const lease = await this.#primary.acquire(request)
-      this.#close()
-      return lease
-    } catch (error) {
-      // A refusal is a vote too, and may be all that a process with one busy key ever gets.
-      if (isContention(error) && !this.skipsPrimary) this.#onVote()
-      throw error
-    }
-  }
-
-  /** Waits for the primary until the call's wait ends, or until an outage has lasted for `TIMING.fallbackAfter`. */
-  #waitForPrimary(request: LockRequest): Promise<Lease> {
-    // Quarantined nodes begin to vote without any event.
-    if (this.#outage.signal.aborted && this.#detectOutage() === null) this.#outage = new AbortController()
-
-    const outage = this.#outage.signal
-    const signal = request.signal === null ? outage : new CombinedSignal(request.signal, outage)
-    return this.askPrimary({ ...request, signal })
+  /** A call never goes to the fallback while there is a quorum, even if the breaker has not heard of it yet. */
+  getRoute(): Route {
+    if (this.#state === 'open' && this.#partition.hasQuorum) this.#enter('halfOpen')
+    return this.#route
   }
 
   /**
-   * Lets one call per interval make a single attempt on the primary. Rejects with `outageError`, which sends the call to
-   * the fallback, if no probe is due or the probe shows no quorum.
+   * Whether a node replies, but refuses locks. If it also denies the engine's write probe, only a real lock can show
+   * that it has recovered.
    */
-  async #probePrimary(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
-    const now = this.#settings.clock.now()
-    if (now < this.#nextProbeAt) throw outageError
-    this.#nextProbeAt = now + TIMING.probeInterval
-
-    try {
-      return await this.askPrimary({ ...withWait(request, this.#settings, 0), hasOwnWait: true })
-    } catch (error) {
-      if (!isContention(error) && !isInconclusive(error)) throw error
-
-      // This process may have refused the call by itself, because it holds the key. That says nothing about the nodes,
-      // but it is reason enough for `tryWithLock` to skip the work.
-      const isSkipped = request.method === 'tryWithLock' && isContention(error)
-      if (isSkipped || countLiveNodes(error.votes) >= this.#settings.native.quorum) this.#close()
-      if (this.skipsPrimary) throw outageError
-      if (isSkipped && !request.hasOwnWait) throw error
-    }
-
-    // The nodes are back, so the call now waits for its key like any other.
-    return this.#waitForPrimary(request)
+  get hasRefusingNode(): boolean {
+    return this.#nodes.some(({ state }) => state === 'refusing')
   }
 
-  /**
-   * A call that is waiting for a holder would notice an outage late. So this watches the nodes, and sends such calls to
-   * the fallback once the quorum has been missing for `TIMING.fallbackAfter`, or at once if the breaker is open.
-   */
   handleNodeChange(): void {
-    this.#watchRecovery()
-    if (this.#outage.signal.aborted) this.#outage = new AbortController()
-
-    if (this.#detectOutage() === null) {
-      this.#cancelOutageTimer?.()
-      this.#cancelOutageTimer = null
-      this.#watchStoppedCluster()
-      return
-    }
-
-    const abortWaitingCalls = () => {
-      this.#cancelOutageTimer = null
-
-      const unavailableNodes = this.#detectOutage()
-      if (unavailableNodes === null) this.#watchStoppedCluster()
-      if (unavailableNodes === null || this.#primary.isDraining) return
-
-      const failedNodes = unavailableNodes.map(toFailedNode)
-      this.#outage.abort(noMajorityError(failedNodes, this.#partition.stats().nodes.length, 'lock'))
-    }
-    const delayMs = this.#outageError === null ? TIMING.fallbackAfter : 0
-    this.#cancelOutageTimer ??= this.#settings.clock.after(delayMs, abortWaitingCalls, { unref: true })
+    const next = this.#findNextState()
+    if (next !== this.#state) this.#enter(next)
   }
 
-  /** A node that waits for its cluster is down already, so no event would tell us if its server failed as well. */
-  #watchStoppedCluster(): void {
-    const { nodes, hasQuorum } = this.#partition.stats()
-    if (this.#isWatchingCluster || this.#primary.isDraining || hasQuorum || !nodes.some(awaitsCluster)) return
-
-    const lookAgain = () => {
-      this.#isWatchingCluster = false
-      this.handleNodeChange()
-    }
-    this.#isWatchingCluster = true
-    this.#settings.clock.after(TIMING.probeInterval, lookAgain, { unref: true })
+  /** Without a quorum, the lock has only been handed over within this process, which says nothing about the nodes. */
+  handleGrant(): void {
+    if (this.#state !== 'closed' && this.#partition.hasQuorum) this.#enter('closed')
   }
 
   /**
-   * Returns the nodes that are not up, or null if there is a quorum or the first connections may still make one. A
-   * server that only waits for its cluster is no outage either.
+   * A call's wait has ended in an outage. While there is a quorum, that concerns only this call, whose TTL may be too
+   * long for restarted servers. But the engine may also be just about to notice that the nodes hang.
    */
-  #detectOutage(): NodeStats[] | null {
-    const { nodes, quorum, hasQuorum } = this.#partition.stats()
-    if (hasQuorum) return null
+  handleFailure(outage: QuorumUnavailableError): void {
+    if (this.#partition.hasQuorum) this.#enter('halfOpen')
+    else if (this.#state !== 'open') this.#enter('open', outage)
+  }
 
-    const unavailable = nodes.filter(
-      (node) => node.state !== 'up' && node.state !== 'connecting' && !awaitsCluster(node),
-    )
-    return nodes.length - unavailable.length >= quorum ? null : unavailable
+  #handleTimeout(stateAfterTimeout: State): void {
+    const next = this.#findNextState()
+    this.#enter(next === this.#state ? stateAfterTimeout : next)
+  }
+
+  #findNextState(): State {
+    const stats = this.#partition.stats()
+    this.#nodes = stats.nodes
+    return TRANSITIONS[this.#state][getCondition(stats)]
+  }
+
+  #enter(state: State, outage?: QuorumUnavailableError): void {
+    this.#cancelTimeout?.()
+    if (this.#primary.isDraining) return
+    this.#state = state
+
+    const timeout = TIMEOUTS[state]
+    this.#cancelTimeout =
+      timeout && this.#clock.after(TIMING[timeout.after], () => this.#handleTimeout(timeout.next), { unref: true })
+
+    const isOpen = state === 'open'
+    const wasOpen = this.#route.outage !== null
+    if (isOpen !== wasOpen) this.#route = this.#route.redirect(isOpen ? (outage ?? this.#describeOutage()) : null)
+  }
+
+  #describeOutage(): QuorumUnavailableError {
+    return noMajorityError(this.#nodes.filter(hasFailed).map(toFailedNode), this.#nodes.length, 'lock')
   }
 }
 
+function getCondition({ nodes, quorum, hasQuorum }: Stats): Condition {
+  if (hasQuorum) return 'quorum'
+  if (nodes.length - nodes.filter(hasFailed).length < quorum) return 'outage'
+  return nodes.some(awaitsCluster) ? 'clusterDown' : 'connecting'
+}
+
+function hasFailed(node: NodeStats): boolean {
+  return node.state !== 'up' && node.state !== 'connecting' && !awaitsCluster(node)
+}
+
+/** Such a server keeps its locks while another shard fails over, and a fallback would give them second holders. */
 function awaitsCluster(node: NodeStats): boolean {
   return getFault(node)?.code === 'CLUSTERDOWN'
 }
@@ -195,9 +148,4 @@ function awaitsCluster(node: NodeStats): boolean {
 /** A node that cannot vote has a fault, unless a panic has closed its client. */
 function toFailedNode(node: NodeStats): FailedNode {
   return { name: node.name, fault: getFault(node) ?? { code: 'PROTOCOL', message: node.state } }
-}
-
-/** Whether the attempt has shown neither a holder nor an outage. */
-function isInconclusive(error: unknown): error is QuorumUnavailableError {
-  return error instanceof QuorumUnavailableError && !isOutage(error)
 }

@@ -9,13 +9,15 @@
 
 import type { BaseLockProvider } from '../calls/base-lock-provider'
 import type { RedisSource } from '../engine/redis-source'
-import { isLockError, isOutage, QuorumUnavailableError } from '../errors/classes'
+import { isContention, isLockError, isOutage, type LockContendedError, QuorumUnavailableError } from '../errors/classes'
 import { closedError, fallbackFailedError } from '../errors/messages'
+import { countLiveNodes } from '../errors/votes'
 import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
-import { type LockRequest, parseRequest, type Settings } from '../options/options'
+import { type LockRequest, parseRequest, type Settings, TIMING, withWait } from '../options/options'
 import { BaseRedlock, type Redlock } from '../redlock'
+import { getAbortReason } from '../runtime/abort-listeners'
 import { getControl } from '../runtime/control'
 import { PARTS } from '../runtime/symbols'
 import type { CloseOptions, Stats } from '../types'
@@ -36,6 +38,8 @@ export class FallbackSource implements LockSource {
   #isDegraded = false
   /** How many calls are waiting for the fallback. */
   #waitingCount = 0
+  /** How many probes the Redlock has counted as timed out, although their calls went on. */
+  #failedProbeCount = 0
 
   /** @param emitter that of the `FallbackLock`, which also receives the events of `redlock` */
   constructor(redlock: Redlock, fallback: BaseLockProvider, emitter: Emitter) {
@@ -49,7 +53,7 @@ export class FallbackSource implements LockSource {
     this.#emitter = emitter
 
     for (const partition of redis.partitions) {
-      this.#breakers.set(partition, new CircuitBreaker(source, partition, settings, () => this.#handleVote()))
+      this.#breakers.set(partition, new CircuitBreaker(source, partition, settings.clock))
     }
     primaryEmitter.observe('partitionChange', (partition) => this.#getBreaker(partition).handleNodeChange())
   }
@@ -62,16 +66,68 @@ export class FallbackSource implements LockSource {
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.holdOptions
     const canFallBack = ticket === undefined && (limit === 1 || this.#fallbackRedlock !== undefined)
-    if (!canFallBack) return breaker.askPrimary(request)
+    if (!canFallBack) return this.#askPrimary(request, breaker)
 
-    const startedAt = this.#settings.clock.now()
+    const deadline = this.#settings.clock.now() + this.#getWait(request)
+    let route = breaker.getRoute()
+    while (route.arrival !== null) {
+      await route.arrival
+      route = breaker.getRoute()
+    }
+
+    for (let hasMoved = false; ; hasMoved = true) {
+      const { outage } = route
+      const lease = await route.wait(hasMoved ? this.#withDeadline(request, deadline) : request, (movable) => {
+        if (outage === null) return this.#waitForPrimary(movable, deadline, breaker)
+        if (!hasMoved && breaker.hasRefusingNode) return this.#probePrimary(movable, deadline, breaker, outage)
+        return this.#askFallback(movable, outage)
+      })
+      if (lease !== null) return lease
+
+      route = breaker.getRoute()
+    }
+  }
+
+  /** If the nodes fail the call although they have a quorum, the breaker does not open, and the call falls back alone. */
+  async #waitForPrimary(request: LockRequest, deadline: number, breaker: CircuitBreaker): Promise<Lease> {
     try {
-      return await breaker.acquire(request)
+      return await this.#askPrimary(request, breaker)
     } catch (error) {
       if (!isOutage(error)) throw error
-      breaker.open(error)
-      return await this.#askFallback(request, error, startedAt)
+
+      breaker.handleFailure(error)
+      return this.#askFallback(this.#withDeadline(request, deadline), error)
     }
+  }
+
+  /**
+   * Tries the nodes although the breaker is open, and falls back as soon as they fail. If they report a holder, the call
+   * waits for that, a second at a time, because the fallback would not know of it.
+   */
+  async #probePrimary(
+    request: LockRequest,
+    deadline: number,
+    breaker: CircuitBreaker,
+    outage: QuorumUnavailableError,
+  ): Promise<Lease> {
+    for (let wait = 0; ; wait = Math.min(this.#getRemainingMs(deadline), TIMING.fallbackAfter)) {
+      try {
+        return await this.#askPrimary({ ...withWait(request, this.#settings, wait), hasOwnWait: true }, breaker)
+      } catch (error) {
+        if (!isContention(error) && !(error instanceof QuorumUnavailableError)) throw error
+
+        const isHeld = isContention(error) && this.#provesHolder(request, error)
+        if (isHeld && this.#getRemainingMs(deadline) === 0) throw error
+
+        this.#failedProbeCount += 1
+        if (!isHeld) return this.#askFallback(this.#withDeadline(request, deadline), outage)
+      }
+    }
+  }
+
+  /** A few nodes may have refused a call because of another probe. `tryWithLock` hears only of a real holder. */
+  #provesHolder({ method }: LockRequest, { votes }: LockContendedError): boolean {
+    return method === 'tryWithLock' || countLiveNodes(votes) >= this.#settings.native.quorum
   }
 
   // The Redlock and the fallback may have calls of their own, such as elections, so these three go through the instances.
@@ -102,24 +158,35 @@ export class FallbackSource implements LockSource {
       ...stats,
       held: stats.held + heldInFallback,
       waiting: stats.waiting + this.#waitingCount,
+      timedOut: stats.timedOut - this.#failedProbeCount,
       degraded: this.#isDegraded,
     }
   }
 
-  /** The fallback gets what is left of the call's wait. */
-  async #askFallback(request: LockRequest, outageError: QuorumUnavailableError, startedAt: number): Promise<Lease> {
+  async #askPrimary(request: LockRequest, breaker: CircuitBreaker): Promise<Lease> {
+    try {
+      const lease = await this.#primary.acquire(request)
+      breaker.handleGrant()
+      this.#handleVote()
+      return lease
+    } catch (error) {
+      // A refusal is a vote too, and may be all that a process with one busy key ever gets.
+      if (isContention(error)) this.#handleVote()
+      throw error
+    }
+  }
+
+  async #askFallback(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
+    if (request.signal?.aborted) throw getAbortReason(request.signal)
+
     // A listener of the event `degraded` may close this instance, so the check comes second.
     this.#setDegraded(outageError)
     if (this.isDraining) throw closedError('lock', request.key)
 
-    const { retry, clock, native } = this.#settings
-    const remainingMs = (request.retry ?? retry).wait - (clock.now() - startedAt)
-    const wait = Math.max(0, Math.floor(remainingMs))
-
     this.#waitingCount += 1
     try {
-      const lease = await this.#fallback[PARTS]().source.acquire(this.#toFallbackRequest(request, wait))
-      lease.degrade(this.#emitter, native.fencing)
+      const lease = await this.#fallback[PARTS]().source.acquire(this.#toFallbackRequest(request))
+      lease.degrade(this.#emitter, this.#settings.native.fencing)
       return lease
     } catch (error) {
       throw wrapFallbackError(error, request, outageError)
@@ -132,18 +199,31 @@ export class FallbackSource implements LockSource {
    * The request is parsed again, because the fallback has its own retry delays and may have stricter rules. For example,
    * a sharded one cannot lock keys of different groups together.
    */
-  #toFallbackRequest({ key, ttl, renew, signal, holdOptions }: LockRequest, wait: number): LockRequest {
-    const options = { wait, renew, signal: signal ?? undefined, shared: holdOptions.shared }
-    const request = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
+  #toFallbackRequest(request: LockRequest): LockRequest {
+    const { key, ttl, renew, signal, holdOptions } = request
+    const options = { wait: this.#getWait(request), renew, shared: holdOptions.shared }
+    const parsed = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
 
     const maxHold = this.#fallbackRedlock === undefined ? undefined : holdOptions.maxHold
-    return { ...request, holdOptions: { ...holdOptions, maxHold } }
+    return { ...parsed, signal, holdOptions: { ...holdOptions, maxHold } }
   }
 
-  /** Ends the degraded state once a quorum has voted, unless other partitions are still out. */
+  #getWait({ retry }: LockRequest): number {
+    return (retry ?? this.#settings.retry).wait
+  }
+
+  #getRemainingMs(deadline: number): number {
+    return Math.max(0, Math.floor(deadline - this.#settings.clock.now()))
+  }
+
+  #withDeadline(request: LockRequest, deadline: number): LockRequest {
+    return withWait(request, this.#settings, this.#getRemainingMs(deadline))
+  }
+
+  /** Ends the degraded state once a quorum has voted, unless some partition is still out. */
   #handleVote(): void {
-    if (this.#isDegraded && ![...this.#breakers.values()].some(({ skipsPrimary }) => skipsPrimary))
-      this.#setDegraded(undefined)
+    const isOpen = (breaker: CircuitBreaker) => breaker.getRoute().outage !== null
+    if (this.#isDegraded && ![...this.#breakers.values()].some(isOpen)) this.#setDegraded(undefined)
   }
 
   /** Enters or leaves the degraded state, and emits `degraded` if that is a change. */

@@ -174,8 +174,8 @@ export const TIMING = {
    */
   fallbackAfter: 1000,
 
-  /** While a `FallbackLock` is degraded, one call in each such interval probes the nodes. */
-  probeInterval: 1000,
+  /** How often a `FallbackLock` without a quorum looks for the changes of its nodes that have no event. */
+  recheckInterval: 500,
 
   /** How long a quorum must have been back before a `FallbackLock` takes its next loss for a new outage. */
   recoveredAfter: 2000,

@@ -121,7 +121,6 @@ test('when the nodes are out of memory, the first call falls back after its wait
 })
 
 test('a call that probes the recovered nodes tries again if the event loop is blocked until its grant has expired', async (t) => {
-  overrideTiming(t, { probeInterval: 0 })
   const redlock = await connectAllNodes(t, cluster.urls, WITH_FALLBACK)
   const vote = await refuseVotes(t)
   await waitFor(() => fallsBack(redlock, { wait: 100 }))

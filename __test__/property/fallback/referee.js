@@ -1,0 +1,234 @@
+'use strict'
+
+// Judges a history by the promises of docs/operations/fallbacks.md. The referee sees only what a user can see: calls,
+// locks, events and `stats()`.
+
+const assert = require('node:assert/strict')
+const { LockContendedError, QuorumUnavailableError, RedlockClosedError } = require('../../..')
+
+// The figures of the guide. They are not imported, so that a change to the library's would be noticed.
+const SWITCH_MS = 1000
+const SAME_OUTAGE_MS = 2000
+const DEFAULT_WAIT_MS = 25_000
+const DEFAULT_OUTAGE_WAIT_MS = 6550
+
+/** How often the referee looks at the nodes, besides at every event. */
+const LOOK_INTERVAL_MS = 50
+/** A quarantine ends without an event, so an instance may take this long to notice that a quorum is back. */
+const NOTICE_MS = 500
+
+/** What the referee knows of one FallbackLock. */
+class Observed {
+  /** Since when the instance has had a quorum, or has lacked one. The other of the two is infinite. */
+  quorumSince = 0
+  lostSince = Infinity
+  /** The last moment at which the instance had a reason to use its fallback. */
+  outageSeenAt = -Infinity
+  isDegraded = false
+  isClosed = false
+
+  constructor(redlock) {
+    this.redlock = redlock
+  }
+}
+
+class Referee {
+  /** What has happened so far, in words. */
+  log = []
+  /** The first rule that was broken, or null. */
+  violation = null
+  fallbackGrantCount = 0
+
+  #world
+  #instances
+  #waiters = new Set()
+  #holders = new Set()
+  #releasedAt = 0
+
+  constructor(world, redlocks) {
+    this.#world = world
+    this.#instances = redlocks.map((redlock) => new Observed(redlock))
+
+    for (const instance of this.#instances) {
+      instance.redlock.on('degraded', ({ degraded }) => this.#onDegraded(instance, degraded))
+      instance.redlock.on('nodeDown', () => this.look())
+      instance.redlock.on('nodeUp', () => this.look())
+    }
+  }
+
+  note(text) {
+    this.log.push(`${String(Math.round(this.#world.now())).padStart(6)} ms  ${text}`)
+  }
+
+  // -- What the history reports
+
+  onCall(call) {
+    this.note(`${call.name} begins`)
+    this.#waiters.add(Object.assign(call, { began: this.#world.now(), overtakenCount: 0 }))
+  }
+
+  onGrant(call, lock) {
+    this.note(`${call.name} gets its lock from the ${lock.degraded ? 'fallback' : 'nodes'}`)
+    this.look()
+    this.#waiters.delete(call)
+
+    const instance = this.#instances[call.instance]
+    if (lock.degraded) {
+      this.fallbackGrantCount += 1
+      this.#checkFallbackIsNeeded(call, instance)
+    } else if (instance.lostSince === Infinity) {
+      instance.outageSeenAt = -Infinity
+    }
+    this.#checkExclusion(call, lock)
+    this.#checkOrder(call)
+
+    this.#holders.add(Object.assign(call, { lock }))
+  }
+
+  onRelease(call) {
+    this.#holders.delete(call)
+    this.#releasedAt = this.#world.now()
+  }
+
+  /** @param error undefined if the call has skipped its work */
+  onFailure(call, error) {
+    this.note(`${call.name} ends with ${error?.message ?? 'a skip'}`)
+    this.look()
+    this.#waiters.delete(call)
+
+    if (error !== undefined && error === call.signal?.reason) return
+    if (error instanceof RedlockClosedError && this.#instances[call.instance].isClosed) return
+
+    // A call that has only waited behind one with too long a TTL knows of neither a holder nor an outage.
+    const wasBehindLongTtl = error instanceof QuorumUnavailableError && this.#world.mayRefuseTtl(Infinity)
+    const isBusy = (error === undefined || error instanceof LockContendedError) && !isForFreeKey(call)
+    const hasWaited = this.#age(call.began) >= getWait(call) - this.#world.slack
+    this.#expect(
+      (isBusy || wasBehindLongTtl) && hasWaited,
+      `${call.name} fails only if its key is busy for its whole wait`,
+    )
+  }
+
+  onClose(index) {
+    this.note(`instance ${index} closes`)
+    this.#instances[index].isClosed = true
+  }
+
+  #onDegraded(instance, isDegraded) {
+    this.note(`instance ${this.#instances.indexOf(instance)} has degraded: ${isDegraded}`)
+
+    const isConsistent = isDegraded !== instance.isDegraded && isDegraded === instance.redlock.stats().degraded
+    this.#expect(isConsistent, 'the degraded events alternate, and agree with stats()')
+    instance.isDegraded = isDegraded
+  }
+
+  // -- The passing of time
+
+  look() {
+    const now = this.#world.now()
+
+    for (const instance of this.#instances) {
+      const { hasQuorum } = instance.redlock.stats()
+      const hasLostItForLong = this.#age(instance.lostSince) >= SWITCH_MS - LOOK_INTERVAL_MS
+      if (hasLostItForLong || (!hasQuorum && this.#continuesOutage(instance))) instance.outageSeenAt = now
+
+      instance.quorumSince = hasQuorum ? Math.min(instance.quorumSince, now) : Infinity
+      instance.lostSince = hasQuorum ? Infinity : Math.min(instance.lostSince, now)
+    }
+
+    for (const call of this.#waiters) {
+      this.#noteEndOfWait(call)
+      this.#checkProgress(call)
+    }
+  }
+
+  /** A call whose wait ends while the nodes cannot serve it may fall back, however short the fault has been. */
+  #noteEndOfWait(call) {
+    const instance = this.#instances[call.instance]
+    const outageWait = call.options.wait ?? Math.min(getWait(call), DEFAULT_OUTAGE_WAIT_MS)
+    // A call does not wait at all if the outage is already older than its wait.
+    if (this.#age(Math.min(call.began, instance.lostSince)) < outageWait - 1) return
+
+    call.hasLongTtl ||= this.#world.mayRefuseTtl(call.ttl)
+    if (call.hasLongTtl || instance.lostSince !== Infinity) instance.outageSeenAt = this.#world.now()
+  }
+
+  #continuesOutage(instance) {
+    return this.#age(instance.outageSeenAt) <= SAME_OUTAGE_MS + NOTICE_MS + LOOK_INTERVAL_MS
+  }
+
+  // -- The rules
+
+  #checkFallbackIsNeeded(call, instance) {
+    if (call.hasLongTtl) return
+
+    const isInTime = this.#age(instance.quorumSince) <= SWITCH_MS
+    this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
+    if (this.#world.isExact) this.#expect(this.#continuesOutage(instance), `${call.name} does not fall back for a blip`)
+  }
+
+  #checkProgress(call) {
+    const { slack, faultySince } = this.#world
+    const overtime = call.method === 'tryWithLock' ? DEFAULT_OUTAGE_WAIT_MS : 0
+    this.#expect(this.#age(call.began) <= getWait(call) + overtime + slack, `${call.name} ends with its wait`)
+
+    if (!isForFreeKey(call) && this.#holders.size > 0) return
+
+    // An instance can only notice a fault of its nodes once it sends them something.
+    const noticeableSince = Math.max(faultySince(call.instance), call.began)
+    const outageSince = Math.min(this.#instances[call.instance].lostSince, noticeableSince)
+    const dueAt = Math.max(outageSince + SWITCH_MS, call.began, isForFreeKey(call) ? 0 : this.#releasedAt)
+    this.#expect(this.#age(dueAt) <= slack, `${call.name} does not wait for the nodes after a second of an outage`)
+  }
+
+  #checkExclusion(call, lock) {
+    const isInSameStore = (other) => other.lock.isHeld && other.lock.degraded === lock.degraded
+    const isRival = (other) => haveCommonKey(call, other) && !(call.options.shared && other.options.shared)
+    const rivals = [...this.#holders].filter((other) => isInSameStore(other) && isRival(other))
+
+    this.#expect(rivals.length < (call.options.limit ?? 1), `${call.name} has no rival in the store of its lock`)
+  }
+
+  #checkOrder(call) {
+    // A call that has run out of time tries at once, whoever is ahead.
+    const hasTime = (one) => !one.hasLongTtl && this.#age(one.began) < getWait(one) - 1
+    const waitsInOrder = (one) => isPlain(one) && hasTime(one)
+    if (!waitsInOrder(call)) return
+
+    for (const other of this.#waiters) {
+      const isAhead = other.number < call.number && other.instance === call.instance && other.key === call.key
+      if (!isAhead || !waitsInOrder(other)) continue
+
+      other.overtakenCount += 1
+      this.#expect(other.overtakenCount <= this.#world.maxOvertaken, `${call.name} does not overtake ${other.name}`)
+    }
+  }
+
+  /** Called once all calls have ended, and each open instance has had one more lock after the last fault. */
+  checkEnd() {
+    for (const { redlock, isClosed } of this.#instances) {
+      const { held, waiting, degraded } = redlock.stats()
+      this.#expect(held + waiting === 0 && (isClosed || !degraded), 'nothing stays held, waiting or degraded')
+    }
+  }
+
+  /** Throws if a rule was broken, with the history up to that moment. */
+  assertNoViolation(title) {
+    if (this.violation !== null) assert.fail(`${title}:\n${this.violation}`)
+  }
+
+  #expect(holds, rule) {
+    if (!holds) this.violation ??= `${this.log.join('\n')}\nAt ${this.#world.now()} ms, it is not true that ${rule}.`
+  }
+
+  #age(time) {
+    return this.#world.now() - time
+  }
+}
+
+const getWait = ({ method, options }) => options.wait ?? (method.startsWith('try') ? 0 : DEFAULT_WAIT_MS)
+const isForFreeKey = ({ key }) => typeof key === 'string' && key.includes('free')
+const isPlain = ({ key, options }) => typeof key === 'string' && !options.shared && !options.limit
+const haveCommonKey = (one, other) => [one.key].flat().some((key) => [other.key].flat().includes(key))
+
+module.exports = { Referee, LOOK_INTERVAL_MS }
