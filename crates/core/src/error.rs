@@ -201,13 +201,22 @@ impl NodeError {
         Self::new(NodeErrorKind::Outdated, "a newer version of quorlock locks here, and this one must not: update it")
     }
 
-    /// Whether the server would reject any lock, and not only the one that was requested.
-    pub(crate) fn rejects_all_writes(&self) -> bool {
-        use NodeErrorKind::{ClusterDown, CommandFailed, Loading, NoPerm, Oom, ReadOnly};
+    /// Whether the server is known to reject any lock, and not only the one that was requested.
+    pub(crate) fn concerns_whole_server(&self) -> bool {
+        use NodeErrorKind::{ClusterDown, Loading, Oom, ReadOnly};
 
         // `Demoted` is left out because the client then reconnects, and the handshake reveals the server's new role.
-        // `Protocol` is left out because it stands for a malformed reply, not for a refusal.
-        matches!(self.kind, NoPerm | Oom | Loading | ClusterDown | ReadOnly | CommandFailed)
+        matches!(self.kind, Oom | Loading | ClusterDown | ReadOnly)
+    }
+
+    /// Whether this is a reply of the server that other keys may get as well.
+    pub(crate) fn may_concern_all_locks(&self) -> bool {
+        !self.is_from_network() && self.kind != NodeErrorKind::KeyDenied
+    }
+
+    /// Whether the server has said nothing, because it could not be reached or has not replied in time.
+    pub(crate) fn is_from_network(&self) -> bool {
+        matches!(self.kind, NodeErrorKind::Timeout | NodeErrorKind::Connect | NodeErrorKind::ClosedInHandshake)
     }
 
     /// Whether a retry will fail in the same way until somebody changes the settings of the client or the server.

@@ -387,9 +387,9 @@ impl Vote {
         self.granted - self.unrecorded
     }
 
-    /// Whether the request has failed with an error that other writes are likely to meet as well.
+    /// Whether the request has failed with an error that other writes may meet as well.
     pub(crate) fn is_write_refusal(&self) -> bool {
-        self.error.as_ref().is_some_and(NodeError::rejects_all_writes)
+        self.error.as_ref().is_some_and(NodeError::may_concern_all_locks)
     }
 
     /// Adds the node's reply for the key with this index.

@@ -11,10 +11,11 @@
 use core::time::Duration;
 
 use crate::engine::{Engine, SlotState};
-use crate::error::NodeErrorKind;
+use crate::error::NodeError;
 use crate::id::ClientId;
+use crate::nodes::write_health::WriteHealth;
 use crate::platform::Platform;
-use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, RequestKind, Vote};
+use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, RequestKind};
 use crate::redlock::replication::{ACQUIRE_SEQ, RecoveryKind};
 use crate::slab::SlotId;
 use crate::time::Instant;
@@ -33,55 +34,67 @@ impl Engine {
         let Some(vote) = envelope.reply.vote() else { return };
         let request_id = envelope.request_id;
         let sender = SlotId { slot: request_id.slot, generation: request_id.generation };
-        // An ACL may deny a command that only some kinds of lock need.
-        let is_command_denied = vote.error.as_ref().is_some_and(|error| error.kind == NodeErrorKind::NoPerm);
+
+        // A request that has failed with its connection has that connection's error, and not a reply of the server.
+        let error = vote.error.as_ref().filter(|_| self.context.nodes().is_connected(node));
+        // A vote against a lock shows nothing, because a script that finds the key taken attempts no write.
+        let is_granted = vote.error.is_none() && !vote.granted.is_empty();
 
         match request_id.kind {
-            RequestKind::WriteProbe => return self.on_probe_reply(platform, node, vote),
+            RequestKind::WriteProbe => {
+                self.update_write_health(platform, node, |health| match error {
+                    Some(error) => health.on_probe_failed(error),
+                    None if is_granted => health.on_probe_granted(),
+                    None => {}
+                });
+                return self.schedule_next_probe(node);
+            }
             // An intent lock, whose slot is empty, also uses this sequence number to extend its keys.
-            RequestKind::Lock { seq: ACQUIRE_SEQ } if self.slots.get(sender).is_some() && !is_command_denied => {
-                self.note_acquire_vote(platform, node, vote);
+            RequestKind::Lock { seq: ACQUIRE_SEQ } if self.slots.get(sender).is_some() => {
+                self.update_write_health(platform, node, |health| match error {
+                    Some(error) => health.on_lock_failed(error),
+                    None if is_granted => health.on_lock_granted(),
+                    None => {}
+                });
             }
             RequestKind::Lock { .. } | RequestKind::SyncMembership => {}
             _ => return,
         }
 
-        if vote.is_write_refusal() {
+        if error.is_some_and(NodeError::may_concern_all_locks) {
             self.schedule_probe(node, PROBE_INTERVAL);
         }
     }
 
-    fn on_probe_reply(&mut self, platform: &mut dyn Platform, node: usize, vote: &Vote) {
-        self.note_acquire_vote(platform, node, vote);
-
-        // If the ACL denies the probe's key, further probes would show nothing either.
-        let is_key_denied = vote.error.as_ref().is_some_and(|error| error.kind == NodeErrorKind::KeyDenied);
-        if self.context.nodes().write_refusal(node).is_some() && !is_key_denied {
-            let has_locks =
-                self.slots.iter().any(|(_, state)| matches!(state, SlotState::Lease(_) | SlotState::Release(_)));
-            self.schedule_probe(node, if has_locks { PROBE_INTERVAL } else { IDLE_PROBE_INTERVAL });
-        }
-    }
-
-    /// Begins or ends the node's refusal. A vote against the lock does neither, because a script that finds the key
-    /// taken attempts no write.
-    fn note_acquire_vote(&mut self, platform: &mut dyn Platform, node: usize, vote: &Vote) {
-        if vote.error.is_none() && vote.granted.is_empty() {
-            return;
-        }
-
+    /// Applies a reply that may begin or end the node's refusal, and passes the consequences on.
+    fn update_write_health(&mut self, platform: &mut dyn Platform, node: usize, update: impl FnOnce(&mut WriteHealth)) {
         let now = self.context.now();
-        let has_recovered = vote.error.is_none() && self.context.nodes().write_refusal(node).is_some();
+        let nodes = &mut self.context.redlock.nodes;
+
+        let was_refusing = nodes.write_refusal(node).is_some();
+        let change = nodes.update_write_health(node, now, update);
+        let has_recovered = was_refusing && nodes.write_refusal(node).is_none();
         if has_recovered {
             self.probes_due_at.remove(&node);
         }
 
-        match self.context.redlock.nodes.note_vote(node, vote.error.as_ref(), now) {
+        match change {
             Some(change) => self.apply_node_changes(platform, &[change]),
             // Clients see no change in a node that is quarantined as well, but its locks have been waiting.
             None if has_recovered => self.repair_node(node, RecoveryKind::Resumed),
             None => {}
         }
+    }
+
+    /// Repeats a probe for as long as the node refuses, and probes can show that.
+    fn schedule_next_probe(&mut self, node: usize) {
+        if !self.context.nodes().write_health(node).needs_probe() {
+            return;
+        }
+
+        let has_locks =
+            self.slots.iter().any(|(_, state)| matches!(state, SlotState::Lease(_) | SlotState::Release(_)));
+        self.schedule_probe(node, if has_locks { PROBE_INTERVAL } else { IDLE_PROBE_INTERVAL });
     }
 
     /// Makes sure that the node is probed after `delay` at the latest.

@@ -6,7 +6,8 @@
 //!
 //! The runtime reports each connection's [`status`], which includes the server's [`identity`]. From these reports, the
 //! [`table`] works out each node's [`role`], using the [`trust`] in each server, and which
-//! [`round_rule`] applies. [`outage`] measures for how long too few have voted, and a [`mask`] is a set of nodes.
+//! [`round_rule`] applies. [`write_health`] tracks whether a node that votes also accepts writes, [`outage`] measures for
+//! how long too few have voted, and a [`mask`] is a set of nodes.
 
 pub(crate) mod identity;
 pub(crate) mod mask;
@@ -16,3 +17,4 @@ pub(crate) mod round_rule;
 pub(crate) mod status;
 pub(crate) mod table;
 pub(crate) mod trust;
+pub(crate) mod write_health;

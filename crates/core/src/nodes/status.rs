@@ -26,8 +26,8 @@ pub enum NodeState {
     Connecting,
     /// The node votes.
     Up,
-    /// The node rejected the last acquire with an error that affects all writes, for example because it is out of
-    /// memory. It still gets requests, and is probed until it accepts writes again.
+    /// The node answers every acquire with an error, for example because it is out of memory. It still gets requests,
+    /// and is probed until it accepts writes again.
     Refusing,
     /// The node is reachable but grants no new locks, because of a restart, a pending failover or a version barrier.
     Quarantined,

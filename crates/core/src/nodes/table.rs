@@ -15,6 +15,7 @@ use crate::nodes::role::{ConnectWait, Role};
 use crate::nodes::round_rule::{Electorate, RoundRule};
 use crate::nodes::status::{NodeChange, NodeState, NodeStatus, WaitCause};
 use crate::nodes::trust::{Encounter, ServerTrust, Trust};
+use crate::nodes::write_health::WriteHealth;
 use crate::prelude::*;
 use crate::time::{Instant, earliest};
 
@@ -42,9 +43,8 @@ pub(crate) struct NodeTable {
     /// When each node last replied. A connection may have been dead for a long time before this process notices.
     last_reply_at: Vec<Option<Instant>>,
 
-    // The remaining fields serve reports only. No vote depends on them.
-    /// See [`Self::write_refusal`].
-    write_refusals: Vec<Option<NodeError>>,
+    // No vote depends on the remaining fields.
+    write_health: Vec<WriteHealth>,
     /// The state of each node that was last reported to the clients. `None` before the first report.
     last_reported: Vec<Option<NodeState>>,
 }
@@ -59,7 +59,7 @@ impl NodeTable {
             next_quarantine_end: None,
             has_had_quorum: false,
             last_reply_at: vec![None; node_count],
-            write_refusals: vec![None; node_count],
+            write_health: vec![WriteHealth::default(); node_count],
             last_reported: vec![None; node_count],
         }
     }
@@ -276,7 +276,7 @@ impl NodeTable {
         self.entries[node].status == NodeStatus::Connecting
     }
 
-    fn is_connected(&self, node: usize) -> bool {
+    pub(crate) fn is_connected(&self, node: usize) -> bool {
         matches!(self.entries[node].status, NodeStatus::Up(_) | NodeStatus::Recovered)
     }
 
@@ -513,42 +513,45 @@ impl NodeTable {
 // Reports to clients.
 
 impl NodeTable {
-    /// The error with which the node rejected its last acquire, if that error affects all writes. The node still gets
-    /// acquires and write probes, and the first that it grants clears the error.
+    pub(crate) fn write_health(&self, node: usize) -> &WriteHealth {
+        &self.write_health[node]
+    }
+
+    /// The error with which the node refuses all locks, if it does. It still gets acquires and write probes.
     pub(crate) fn write_refusal(&self, node: usize) -> Option<&NodeError> {
-        self.write_refusals[node].as_ref()
+        self.write_health[node].refusal()
     }
 
     /// Whether the node votes and accepts writes.
     pub(crate) fn is_granting(&self, node: usize) -> bool {
-        self.error(node).is_none() && self.write_refusals[node].is_none()
+        self.error(node).is_none() && self.write_refusal(node).is_none()
     }
 
     /// Why the node would grant no lock: it cannot vote, or it refuses writes.
     pub(crate) fn grant_error(&self, node: usize, now: Instant) -> Option<NodeError> {
-        self.error_at(node, now).or_else(|| self.write_refusals[node].clone())
+        self.error_at(node, now).or_else(|| self.write_refusal(node).cloned())
     }
 
-    /// Notes the node's reply to an acquire, which may begin or end a [refusal](Self::write_refusal).
-    /// Returns the change to report, if there is one.
-    pub(crate) fn note_vote(&mut self, node: usize, error: Option<&NodeError>, now: Instant) -> Option<NodeChange> {
-        let refusal = &mut self.write_refusals[node];
-        match error {
-            None if refusal.is_none() => return None,
-            Some(error) if !error.rejects_all_writes() => return None,
-            error => *refusal = error.cloned(),
-        }
+    /// Notes a reply that may begin or end a [refusal](Self::write_refusal). Returns the change to report, if there is one.
+    pub(crate) fn update_write_health(
+        &mut self,
+        node: usize,
+        now: Instant,
+        update: impl FnOnce(&mut WriteHealth),
+    ) -> Option<NodeChange> {
+        let was_refusing = self.write_refusal(node).is_some();
+        update(&mut self.write_health[node]);
 
-        self.report_if_changed(node, now)
+        if was_refusing || self.write_refusal(node).is_some() { self.report_if_changed(node, now) } else { None }
     }
 
     /// The node's state as clients see it, and the reason why it grants no locks, if there is one.
     pub(crate) fn state(&self, node: usize, now: Instant) -> (NodeState, Option<NodeError>) {
         match self.error_in_normal_round(node, now) {
             // This includes a node that is reconnecting immediately after its connection has ended.
-            None => match &self.write_refusals[node] {
+            None => match self.write_refusal(node) {
                 None => (NodeState::Up, None),
-                refusal => (NodeState::Refusing, refusal.clone()),
+                refusal => (NodeState::Refusing, refusal.cloned()),
             },
             error if self.is_briefly_quarantined(node) => (NodeState::Connecting, error),
             error if self.entries[node].role.is_restricted() => (NodeState::Quarantined, error),

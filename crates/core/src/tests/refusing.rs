@@ -281,3 +281,75 @@ fn a_restarted_node_that_refuses_writes_at_first_is_restored_promptly() {
         assert_eq!(fixture.count_nodes_with("k"), 3, "after {refuses_for:?}");
     }
 }
+
+/// The errors that may concern one key, one command or everything, depending on who has worded them.
+const AMBIGUOUS_ERRORS: [NodeErrorKind; 7] = [
+    NodeErrorKind::Auth,
+    NodeErrorKind::CommandFailed,
+    NodeErrorKind::Demoted,
+    NodeErrorKind::NoPerm,
+    NodeErrorKind::NotMaster,
+    NodeErrorKind::Protocol,
+    NodeErrorKind::TooManyClients,
+];
+
+#[test]
+fn a_node_that_fails_every_lock_is_refusing_whatever_its_error_until_that_ends() {
+    for kind in AMBIGUOUS_ERRORS {
+        let mut fixture = Fixture::without_pending_changes();
+        fixture.lock_with_error_on_last_node(kind);
+        fixture.watch_last_node(ms(200), Some(kind));
+        assert_eq!(fixture.next_node_change(), Some((2, NodeState::Refusing)), "{kind:?}");
+
+        fixture.run_for(ms(1000));
+        assert_eq!(fixture.next_node_change(), Some((2, NodeState::Up)), "{kind:?}");
+    }
+}
+
+#[test]
+fn an_error_for_one_lock_costs_one_probe_and_changes_no_state() {
+    for kind in AMBIGUOUS_ERRORS {
+        let mut fixture = Fixture::without_pending_changes();
+        fixture.lock_with_error_on_last_node(kind);
+
+        assert_eq!(count_probes(&fixture.watch_last_node(ms(5000), None)), 1, "{kind:?}");
+        assert_eq!(fixture.next_node_change(), None, "{kind:?}");
+    }
+}
+
+/// A process without calls, as after a failed health check, would otherwise never find out.
+#[test]
+fn a_refusal_that_a_probe_has_found_ends_once_the_probe_gets_as_far_as_the_acl() {
+    for kind in AMBIGUOUS_ERRORS {
+        let mut fixture = Fixture::new(3);
+        fixture.lock_with_error_on_last_node(kind);
+        fixture.watch_last_node(ms(200), Some(kind));
+
+        fixture.watch_last_node(ms(1000), Some(NodeErrorKind::KeyDenied));
+        assert_eq!(fixture.state_of(2), NodeState::Up, "{kind:?}");
+    }
+}
+
+#[test]
+fn where_the_acl_denies_the_probe_a_generic_error_begins_a_refusal_and_a_granted_lock_ends_it() {
+    let mut fixture = Fixture::new(3);
+    for _ in 0..2 {
+        fixture.lock_with_error_on_last_node(NodeErrorKind::CommandFailed);
+        fixture.watch_last_node(ms(200), Some(NodeErrorKind::KeyDenied));
+    }
+    assert_eq!(fixture.state_of(2), NodeState::Refusing);
+
+    fixture.hold_lock(params("l", ms(5000)));
+    assert_eq!(fixture.state_of(2), NodeState::Up);
+}
+
+#[test]
+fn the_error_of_a_connection_that_has_ended_is_no_refusal() {
+    let mut fixture = Fixture::new(3);
+    fixture.step(EngineInput::ProbeWrites { client: 0 });
+    fixture.report_down(2);
+    fixture.fail_requests(2, NodeErrorKind::Auth);
+
+    fixture.report_up(2);
+    assert_eq!(fixture.state_of(2), NodeState::Up);
+}

@@ -1,0 +1,74 @@
+//! Whether a node that is connected also grants locks, as its replies to acquires and write probes show.
+//!
+//! No vote depends on this. It decides what clients are told, which nodes have the remote queues, and how often held
+//! locks retry. `engine/write_probe.rs` sends the probes.
+
+use crate::error::{NodeError, NodeErrorKind};
+
+/// What is known about the writes on one node.
+///
+/// An error may concern a single key or a single command, and its wording differs between servers and proxies. So only
+/// the few errors that are known to concern the whole server begin a *refusal* by themselves. For all others, a probe
+/// decides. Any granted lock or probe ends the refusal.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct WriteHealth {
+    refusal: Option<NodeError>,
+    probes: Probes,
+}
+
+/// What the latest probes have shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Probes {
+    /// There has been none, or something was granted since the last that failed.
+    #[default]
+    Passing,
+    Failing,
+    /// The ACL denies the probe's key, so it shows nothing about other keys.
+    Denied,
+}
+
+impl WriteHealth {
+    /// The error with which the node refuses all locks, if it does.
+    pub(crate) fn refusal(&self) -> Option<&NodeError> {
+        self.refusal.as_ref()
+    }
+
+    /// Whether the node refuses, and a probe could show that this has ended.
+    pub(crate) fn needs_probe(&self) -> bool {
+        self.refusal.is_some() && self.probes != Probes::Denied
+    }
+
+    pub(crate) fn on_lock_granted(&mut self) {
+        self.refusal = None;
+        if self.probes != Probes::Denied {
+            self.probes = Probes::Passing;
+        }
+    }
+
+    pub(crate) fn on_lock_failed(&mut self, error: &NodeError) {
+        // Without a probe, a generic error of a lock is the best evidence that there is.
+        let is_last_resort = self.probes == Probes::Denied && error.kind == NodeErrorKind::CommandFailed;
+
+        if error.concerns_whole_server() || is_last_resort {
+            self.refusal = Some(error.clone());
+        }
+    }
+
+    pub(crate) fn on_probe_granted(&mut self) {
+        self.refusal = None;
+        self.probes = Probes::Passing;
+    }
+
+    pub(crate) fn on_probe_failed(&mut self, error: &NodeError) {
+        if error.may_concern_all_locks() {
+            self.refusal = Some(error.clone());
+            self.probes = Probes::Failing;
+        } else if error.kind == NodeErrorKind::KeyDenied {
+            // A refusal that only probes have shown must not outlive them, because nothing else might end it.
+            if self.probes == Probes::Failing {
+                self.refusal.take_if(|refusal| !refusal.concerns_whole_server());
+            }
+            self.probes = Probes::Denied;
+        }
+    }
+}
