@@ -185,7 +185,7 @@ export interface NodeStats {
   /**
    * - `connecting`: the client is still connecting to the node.
    * - `up`: the node votes.
-   * - `down`: the node cannot be reached or used.
+   * - `down`: the node cannot be reached or used, or replies later than {@link RedlockOptions.nodeTimeout}.
    * - `quarantined`: the node may lack locks that are held, so its vote does not count in full yet. See
    *   {@link RedlockOptions.restartGuard}.
    * - `refusing`: the node replies but grants no locks, for example because it is out of memory.

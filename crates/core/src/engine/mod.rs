@@ -357,6 +357,7 @@ impl Engine {
             self.context.redlock.nodes.note_reply(node, self.context.redlock.now);
         }
         self.track_write_refusal(platform, node, &envelope);
+        self.track_lateness(platform, node);
 
         match kind {
             RequestKind::Lock { .. } | RequestKind::Transfer | RequestKind::Release | RequestKind::RaiseFence => {

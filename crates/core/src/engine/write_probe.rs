@@ -5,8 +5,8 @@
 //! next call, because a failing health check may be the very reason why it gets none.
 //!
 //! So the engine sends a *write probe*, which is an acquire of a key that nobody needs and that expires at once. It
-//! does so repeatedly while a node refuses, once after another request has hinted at a refusal, and whenever a health
-//! check asks. It sends none without such a reason, because some providers bill for each command.
+//! does so repeatedly while a node refuses, once after another request has hinted at a refusal, once after a timeout,
+//! and whenever a health check asks. It sends none without such a reason, because some providers bill for each command.
 
 use core::time::Duration;
 
@@ -83,6 +83,15 @@ impl Engine {
             // Clients see no change in a node that is quarantined as well, but its locks have been waiting.
             None if has_recovered => self.repair_node(node, RecoveryKind::Resumed),
             None => {}
+        }
+    }
+
+    /// Probes a node that is reachable again at once, if it has yet to show that it grants locks.
+    pub(super) fn probe_if_in_doubt(&mut self, node: usize) {
+        let nodes = self.context.nodes();
+        if nodes.is_connected(node) && (nodes.is_late(node) || nodes.write_health(node).needs_probe()) {
+            self.schedule_probe(node, Duration::ZERO);
+            self.send_due_probes();
         }
     }
 

@@ -11,7 +11,7 @@ pub enum NodeStatus {
     Connecting,
     /// A new connection to this server has completed its handshake.
     Up(ServerIdentity),
-    /// The same connection replies again after a timeout.
+    /// The same connection has caught up after a timeout.
     Recovered,
     /// The node cannot be connected, or has stopped replying.
     Down(NodeError),
