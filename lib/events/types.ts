@@ -10,8 +10,8 @@ export interface RedlockEvents {
   lost: { key: LockKey; id: string; reason: LostReason }
 
   /**
-   * A node has stopped granting locks, or the reason for that has changed. It is not emitted for a dropped connection
-   * that the client can restore at once. {@link NodeStats.state} explains the states.
+   * A node has stopped granting locks, or its server gives a new reason for that. It is not emitted for a dropped
+   * connection that the client can restore at once. {@link NodeStats.state} explains the states.
    */
   nodeDown: { node: string; state: 'down' | 'quarantined' | 'refusing'; error?: Error & { code?: VoteCode } }
 

@@ -10,6 +10,7 @@
 //! how long too few have voted, and a [`mask`] is a set of nodes.
 
 pub(crate) mod identity;
+mod last_report;
 pub(crate) mod mask;
 pub(crate) mod outage;
 pub(crate) mod role;

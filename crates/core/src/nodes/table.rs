@@ -10,6 +10,7 @@ use core::time::Duration;
 use crate::config::{Config, RestartGuard};
 use crate::error::{NodeError, NodeErrorKind};
 use crate::nodes::identity::ServerIdentity;
+use crate::nodes::last_report::LastReport;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::role::{ConnectWait, Role};
 use crate::nodes::round_rule::{Electorate, RoundRule};
@@ -45,8 +46,8 @@ pub(crate) struct NodeTable {
 
     // No vote depends on the remaining fields.
     write_health: Vec<WriteHealth>,
-    /// The state of each node that was last reported to the clients. `None` before the first report.
-    last_reported: Vec<Option<NodeState>>,
+    /// `None` before the first report.
+    last_reported: Vec<Option<LastReport>>,
 }
 
 // Updates.
@@ -208,7 +209,6 @@ impl NodeTable {
         self.entries[node].role = role;
         self.entries[node].error = error;
 
-        // The error may differ with each attempt to connect, but clients only get an event if the state changes.
         self.report_if_changed(node, now)
     }
 
@@ -586,7 +586,7 @@ impl NodeTable {
     /// The current state of each node that has been reported before, so that a new client can catch up.
     pub(crate) fn changes(&self, now: Instant) -> VecDeque<NodeChange> {
         let catch_up = |node: usize| {
-            let state = self.last_reported[node]?;
+            let state = self.last_reported[node].as_ref()?.state;
             let change = self.build_change(node, now);
             if !self.is_briefly_quarantined(node) {
                 return Some(change);
@@ -602,7 +602,7 @@ impl NodeTable {
         NodeChange { node, state, error }
     }
 
-    /// Returns the node's state if it differs from the last report. The brief quarantine of a newly reached server is
+    /// Returns the node's state if it is news since the [`LastReport`]. The brief quarantine of a newly reached server is
     /// not reported.
     fn report_if_changed(&mut self, node: usize, now: Instant) -> Option<NodeChange> {
         if self.is_briefly_quarantined(node) {
@@ -610,8 +610,11 @@ impl NodeTable {
         }
 
         let change = self.build_change(node, now);
-        let previous = self.last_reported[node].replace(change.state);
-        (previous != Some(change.state)).then_some(change)
+        let Some(last_report) = &mut self.last_reported[node] else {
+            self.last_reported[node] = Some(LastReport::new(&change));
+            return Some(change);
+        };
+        last_report.update(&change, now).then_some(change)
     }
 }
 
@@ -782,7 +785,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_down_for_a_new_reason_is_not_reported_again() {
+    fn a_node_that_is_down_for_another_error_of_the_network_is_not_reported_again() {
         let mut nodes = NodeTable::new(1, 1);
         let down = |text: &str| NodeStatus::Down(NodeError::new(NodeErrorKind::Connect, text));
         assert_eq!(update(&mut nodes, 0, down("refused")).len(), 1);
