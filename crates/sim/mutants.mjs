@@ -208,7 +208,7 @@ export const mutants = {
   ],
   NoReclaim: [
     'After the only server has restarted, the client acquires new locks on it without waiting for the reclaim period.',
-    ['nodes/trust.rs', 'config.extension_delay() + RECLAIM_PERIOD', 'Duration::ZERO'],
+    ['nodes/trust.rs', 'config.reclaim_period_after_change()', 'Duration::ZERO'],
   ],
   NewcomerTrusts: [
     'A new process immediately acquires locks on servers that have just started without their data.',
@@ -717,6 +717,14 @@ export const mutants = {
       'entry.trust.at(at).state()',
       'match entry.trust.at(at).state() { Trust::Reclaiming if !entry.trust.is_undecided() => Trust::Young, state => state }',
     ],
+  ],
+  AppearedRunIdTrusted: [
+    'A server that shows its run_id for the first time is taken for the one that has hidden it.',
+    ['nodes/table.rs', 'previous.run_id.is_none() && identity.run_id.is_some()', 'false'],
+  ],
+  VanishedRunIdTrusted: [
+    'A server that hides its run_id is taken for the one that has shown it.',
+    ['nodes/table.rs', 'was_identified && config.restart_guard != RestartGuard::Off', 'false'],
   ],
   FreeVotesCountAsTicket: [
     'Votes for a free key count towards the quorum that must have had the ticket.',

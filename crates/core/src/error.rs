@@ -188,6 +188,11 @@ impl NodeError {
         Self::new(NodeErrorKind::Quarantined, message)
     }
 
+    /// The node's server has stopped telling its `run_id`.
+    pub(crate) fn unidentified() -> Self {
+        Self::new(NodeErrorKind::Quarantined, "INFO no longer tells its run_id, so it may have restarted")
+    }
+
     /// Sentinel is about to replace the node's server.
     pub(crate) fn failing_over() -> Self {
         Self::new(

@@ -41,7 +41,8 @@ pub(crate) struct NodeTable {
     next_quarantine_end: Option<Instant>,
     /// A quorum has been able to vote at some time.
     has_had_quorum: bool,
-    /// When each node last replied. A connection may have been dead for a long time before this process notices.
+    /// When the server with each node's known `run_id` last replied. A connection may have been dead for a long time
+    /// before this process notices.
     last_reply_at: Vec<Option<Instant>>,
 
     // No vote depends on the remaining fields.
@@ -99,25 +100,39 @@ impl NodeTable {
         }
         entry.vetoes.failover_until = None;
 
+        // A server that has begun to hide its `run_id` may have restarted, so holders get the time to restore their keys.
+        // More likely, only its ACL has changed, which must not stop it for a whole quarantine.
+        let was_identified = core::mem::replace(&mut entry.is_identified, identity.run_id.is_some());
+        if entry.is_identified {
+            entry.vetoes.unidentified_until = None;
+        } else if was_identified && config.restart_guard != RestartGuard::Off {
+            entry.vetoes.unidentified_until = Some(now + config.reclaim_period_after_change());
+        }
+
         // An identity without a `run_id` cannot be compared, so it does not replace an earlier one.
-        if identity.run_id.is_some() || entry.identity.is_none() {
+        if entry.is_identified || entry.identity.is_none() {
             entry.identity = Some(identity.clone());
             entry.identified_at = now;
         }
-        self.last_reply_at[node] = Some(now);
 
-        encounter.is_some() && entry.trust.stale_key_wait_end().is_some()
+        let may_lack_keys = encounter.is_some() && entry.trust.stale_key_wait_end().is_some();
+        self.note_reply(node, now);
+        may_lack_keys
     }
 
     /// How the server on a new connection relates to the previous one. `None` if there is no sign that it differs.
     fn classify(&self, config: &Config, now: Instant, node: usize, identity: &ServerIdentity) -> Option<Encounter> {
         let entry = &self.entries[node];
         let first = Encounter::First { was_down: matches!(entry.status, NodeStatus::Down(_)) };
-        let (Some(previous), Some(last_reply_at)) = (&entry.identity, self.last_reply_at[node]) else {
+        let Some(previous) = &entry.identity else { return Some(first) };
+        // A server that has never shown its `run_id` has never been judged either.
+        if previous.run_id.is_none() && identity.run_id.is_some() {
             return Some(first);
-        };
+        }
 
-        if identity.is_known_to_differ_from(previous) {
+        if let Some(last_reply_at) = self.last_reply_at[node]
+            && identity.is_known_to_differ_from(previous)
+        {
             return Some(Encounter::Changed { silent_for: now.saturating_duration_since(last_reply_at) });
         }
         // A server that hides its `run_id` may have restarted before any connection, and not only the first.
@@ -125,7 +140,9 @@ impl NodeTable {
     }
 
     pub(crate) fn note_reply(&mut self, node: usize, now: Instant) {
-        self.last_reply_at[node] = Some(now);
+        if self.entries[node].is_identified {
+            self.last_reply_at[node] = Some(now);
+        }
     }
 
     /// Changes take effect with the next [`Self::refresh_all`].
@@ -636,6 +653,8 @@ struct NodeEntry {
     identity: Option<ServerIdentity>,
     /// When `identity` was read, which is the time that its uptime refers to.
     identified_at: Instant,
+    /// The latest connection has shown a `run_id`. If not, `identity` may be that of an earlier server.
+    is_identified: bool,
     trust: ServerTrust,
     vetoes: Vetoes,
     role: Role,
@@ -653,6 +672,7 @@ impl NodeEntry {
             status: NodeStatus::Connecting,
             identity: None,
             identified_at: Instant::ZERO,
+            is_identified: false,
             trust: ServerTrust::MATURE,
             vetoes: Vetoes::default(),
             role: Role::Down,
@@ -674,7 +694,7 @@ impl NodeEntry {
 
     /// The error of a node that is reachable but must not vote in a normal round at `now`.
     fn quarantine_error(&self, now: Instant) -> Option<NodeError> {
-        let Vetoes { version_barrier_until, counted_twice_until, failover_until } = self.vetoes;
+        let Vetoes { version_barrier_until, counted_twice_until, failover_until, unidentified_until } = self.vetoes;
 
         if is_period_running(version_barrier_until, now) {
             return Some(NodeError::outdated());
@@ -682,7 +702,10 @@ impl NodeEntry {
         if let Some(end) = counted_twice_until.filter(|end| now < *end) {
             return Some(NodeError::quarantined(true, end.saturating_duration_since(now)));
         }
-        self.trust.error(now).or_else(|| is_period_running(failover_until, now).then(NodeError::failing_over))
+        self.trust
+            .error(now)
+            .or_else(|| is_period_running(unidentified_until, now).then(NodeError::unidentified))
+            .or_else(|| is_period_running(failover_until, now).then(NodeError::failing_over))
     }
 }
 
@@ -696,12 +719,15 @@ struct Vetoes {
     counted_twice_until: Option<Instant>,
     /// Sentinel is promoting a replica of this server.
     failover_until: Option<Instant>,
+    /// The server showed its `run_id` on the previous connection, and hides it on this one.
+    unidentified_until: Option<Instant>,
 }
 
 impl Vetoes {
     /// When the last veto ends, if any is still running.
     fn end_after(&self, now: Instant) -> Option<Instant> {
-        self.version_barrier_until.max(self.counted_twice_until).max(self.failover_until).filter(|end| now < *end)
+        let ends = [self.version_barrier_until, self.counted_twice_until, self.failover_until, self.unidentified_until];
+        ends.into_iter().flatten().max().filter(|end| now < *end)
     }
 }
 

@@ -48,6 +48,11 @@ impl Config {
         key_lifetime + fence_margin + UPTIME_RESOLUTION
     }
 
+    /// For how long a server casts no vote after this process has seen it change.
+    pub(super) fn reclaim_period_after_change(&self) -> Duration {
+        self.extension_delay() + RECLAIM_PERIOD
+    }
+
     /// For how long a server that has just restarted does not count for extensions.
     ///
     /// By then, every round in which the server voted before its restart has ended. There is no need to wait if a
@@ -79,7 +84,7 @@ pub(crate) enum Trust {
 /// How a process comes to judge a server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Encounter {
-    /// The process has not reached the node before, possibly because the node `was_down`.
+    /// The process has not identified a server at the node before, possibly because the node `was_down`.
     First { was_down: bool },
     /// The server has restarted, or has been promoted or replaced, since the node's last reply `silent_for` ago.
     Changed { silent_for: Duration },
@@ -145,7 +150,7 @@ impl ServerTrust {
         let has_restarted = |uptime: &Duration| *uptime <= silent_for && identity.promoted_replid.is_none();
         let age = identity.uptime.filter(has_restarted).unwrap_or(Duration::ZERO);
 
-        let trust = Self::reclaiming(config, now, age, config.extension_delay() + RECLAIM_PERIOD);
+        let trust = Self::reclaiming(config, now, age, config.reclaim_period_after_change());
         Self { has_changed: true, ..trust }.at(now)
     }
 

@@ -2,7 +2,7 @@
 
 use quorlock_core::RestartGuard;
 
-use super::{DataLoss, Fault, FaultKind, FaultModel, LARGE_CLOCK_JUMP_MS, PauseLength, Plan, Trigger};
+use super::{DataLoss, Fault, FaultKind, FaultModel, LARGE_CLOCK_JUMP_MS, PauseLength, Permission, Plan, Trigger};
 use crate::clock::{MS, Time};
 use crate::rng::Rng;
 
@@ -19,6 +19,31 @@ pub(crate) fn draw_faults(rng: &mut Rng, plan: &Plan) -> Vec<Fault> {
         faults.extend(throttle(rng.index(plan.processes.len()), rng.below(plan.heal_at)));
     }
     faults
+}
+
+/// Lets servers hide `INFO` for a while, and closes connections so that processes notice. Without it, nobody could see
+/// a restart or a duplicate, so the plan must have neither. [`crate::scenarios::hidden_info`] has restarts.
+pub(crate) fn draw_denials_of_info(rng: &mut Rng, plan: &Plan) -> Vec<Fault> {
+    let has_restart = plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Restart { .. }));
+    let has_duplicate = plan.addresses.iter().enumerate().any(|(node, server)| node != *server);
+    // The strict guard takes each such connection for a restart.
+    let is_strict = |process| plan.process_config(process).restart_guard == RestartGuard::Strict;
+    if has_restart || has_duplicate || (0..plan.processes.len()).any(is_strict) || !rng.percent(10) {
+        return Vec::new();
+    }
+
+    let mut denials = Vec::new();
+    for server in 0..rng.between(1, plan.config.node_count as u64) as usize {
+        let (start, duration) = (rng.below(plan.heal_at) * rng.below(2), rng.below(plan.heal_at));
+        denials.push(Fault::at(start, FaultKind::Deny { server, permission: Permission::Info, duration }));
+
+        for at in [start + rng.below(duration + 1), start + duration + MS] {
+            let process = rng.index(plan.processes.len());
+            let reset = FaultKind::ResetConnection { process, node: server, delivers_in_flight: true, delay: 0 };
+            denials.push(Fault::at(at, reset));
+        }
+    }
+    denials
 }
 
 /// Returns the faults that leave the JavaScript thread of a process a tenth of a CPU for two seconds.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorlock_core::{Config, LockMode, Overtime, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
 
-use super::faults::draw_faults;
+use super::faults::{draw_denials_of_info, draw_faults};
 use super::transfers::add_transfers;
 use super::{Cancel, FaultModel, Latency, MinorityOutage, Op, Plan};
 use crate::clock::{Clock, MS, SECOND, Time};
@@ -105,6 +105,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
     if !plan.is_scenario {
         draw_lock_modes(rng, &mut plan, &mut ops);
         draw_overtime(&mut Rng::new(seed, 5), &mut ops);
+        plan.faults.extend(draw_denials_of_info(&mut Rng::new(seed, 6), &plan));
     }
     plan.ops = ops;
     add_transfers(&mut plan);

@@ -313,7 +313,7 @@ pub(crate) enum FaultKind {
     Duplicate { process: usize, node: usize, delay: Time },
     /// A server has no memory for new keys.
     OutOfMemory { server: usize, duration: Time },
-    /// The ACL of a server lacks a permission that waiters need.
+    /// The ACL of a server lacks a permission.
     Deny { server: usize, permission: Permission, duration: Time },
     /// The wall clock of a server jumps forward, or backward if `ms` is negative.
     ClockJump { server: usize, ms: i64 },
@@ -333,6 +333,8 @@ pub(crate) enum Permission {
     Channels,
     /// To enqueue a waiter.
     Queues,
+    /// To read `INFO`, by which a new connection identifies the server.
+    Info,
 }
 
 /// What a server loses when it restarts.

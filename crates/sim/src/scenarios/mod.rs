@@ -9,6 +9,7 @@
 pub(crate) mod crowds;
 pub(crate) mod fairness;
 pub(crate) mod flaky_server;
+pub(crate) mod hidden_info;
 pub(crate) mod membership;
 pub(crate) mod overload;
 pub(crate) mod probation;
@@ -29,7 +30,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 82 || !is_eligible(plan) {
+    if choice >= 84 || !is_eligible(plan) {
         return;
     }
 
@@ -79,6 +80,8 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         78..81 => crowds::arrive_together(rng, plan, ops, servers),
         81 if rng.percent(50) => recovery::lengthen_round_trips(rng, plan, ops, servers),
         81 => recovery::repair_acl(rng, plan, ops),
+        82 if has_rivals => hidden_info::restart_only_server(rng, plan, ops),
+        83 if has_rivals => hidden_info::restart_after_info_is_allowed(rng, plan, ops, servers),
         _ => plan.is_scenario = false,
     }
 }
@@ -165,6 +168,19 @@ fn use_long_quarantine(plan: &mut Plan) {
     plan.config.max_ttl = Duration::from_secs(30);
     plan.latency.disable_slow_messages();
     plan.faults.clear();
+    allow_long_holds(plan);
+}
+
+/// Reduces a plan to a single server, with the default restart guard for that.
+fn use_one_server(plan: &mut Plan) {
+    plan.config.restart_guard = RestartGuard::Reclaim;
+    plan.config.node_count = 1;
+    plan.config.quorum = 1;
+    plan.config.fencing = false;
+    plan.config.max_ttl = Duration::from_secs(5);
+    plan.addresses.truncate(1);
+    plan.servers.truncate(1);
+    plan.latency.disable_slow_messages();
     allow_long_holds(plan);
 }
 

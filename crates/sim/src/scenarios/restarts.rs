@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorlock_core::RestartGuard;
 
-use super::{acquire, allow_long_holds, disconnect_before, partition};
+use super::{acquire, allow_long_holds, disconnect_before, partition, use_one_server};
 use crate::clock::{MS, SECOND};
 use crate::plan::{DataLoss, Fault, FaultKind, Op, PauseLength, Plan, Trigger};
 use crate::rng::Rng;
@@ -58,16 +58,8 @@ pub(super) fn lose_fence_with_skewed_clocks(
 /// the outage or just after it. Holders must repair their locks in the reclaim period, and nobody else may acquire
 /// them.
 pub(super) fn restart_only_server(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
-    plan.config.restart_guard = RestartGuard::Reclaim;
-    plan.config.node_count = 1;
-    plan.config.quorum = 1;
-    plan.config.fencing = false;
-    plan.config.max_ttl = Duration::from_secs(5);
-    plan.addresses.truncate(1);
-    plan.servers.truncate(1);
-    plan.latency.disable_slow_messages();
+    use_one_server(plan);
     plan.forbids_lock_loss = true;
-    allow_long_holds(plan);
 
     let start = rng.below(SECOND) + MS;
     let restart_count = rng.between(1, 4);

@@ -98,6 +98,10 @@ impl SimServer {
     /// Returns what the handshake of a new connection reveals about the server with this index.
     pub(crate) fn accept_connection(&mut self, now: Time, index: usize) -> ServerIdentity {
         self.connection_count += 1;
+        let connection_id = Some((index as u64) << 32 | self.connection_count);
+        if self.denied == Some(Permission::Info) {
+            return ServerIdentity { connection_id, ..ServerIdentity::default() };
+        }
 
         // Redis subtracts two timestamps in whole seconds, so its uptime can be wrong by almost a second.
         let uptime_s = (self.wall(now) / 1_000_000).saturating_sub(self.started_at_ms / 1000);
@@ -106,7 +110,7 @@ impl SimServer {
             run_id: Some(format!("{:04x}{:04x}", index + 1, self.restart_count).into()),
             uptime: Some(Duration::from_secs(uptime_s)),
             promoted_replid: (self.promotion_count > 0).then(|| self.promotion_count.to_string().into()),
-            connection_id: Some((index as u64) << 32 | self.connection_count),
+            connection_id,
             is_in_cluster: false,
             has_started_empty: self.has_started_empty,
             has_implausible_uptime: false,
