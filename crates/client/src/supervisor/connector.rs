@@ -122,6 +122,24 @@ impl Connector {
         opened
     }
 
+    /// Sends the engine's write probe on a connection that is not installed, and fails unless it passes.
+    ///
+    /// It also passes if the ACL denies its key. That is further than the probes of the installed connection get, and as
+    /// far as any can.
+    pub(super) async fn check_writes(
+        &self,
+        mut opened: Opened<ReadyConnection>,
+    ) -> Result<Opened<ReadyConnection>, NodeError> {
+        let probe = self.engine.state().engine.write_probe(self.node);
+        let probe = probe.ok_or_else(|| NodeError::new(NodeErrorKind::Connect, "closed"))?;
+
+        match timeout(self.connect_timeout, opened.connection.connection.exchange(probe)).await {
+            Ok(Ok(Some(error)) | Err(error)) if error.kind != NodeErrorKind::KeyDenied => Err(error),
+            Ok(_) => Ok(opened),
+            Err(_) => Err(NodeError::new(NodeErrorKind::Timeout, format!("no answer {}", self.timeout_text()))),
+        }
+    }
+
     /// See [`Options::is_partition`].
     pub(super) fn is_partition(&self) -> bool {
         self.options.is_partition

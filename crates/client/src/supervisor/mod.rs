@@ -123,11 +123,14 @@ impl Supervisor {
         fail_point("a supervisor");
         self.engine.pump_on_io_thread(self.node);
 
+        // The engine's mutex must not be held while the node's is taken.
+        let failed_probes = self.engine.state().engine.failed_probes(self.node);
         match self.redis.connection_error() {
             Some(error) => Input::Broken(error),
             None => Input::Pumped(Traffic {
                 replied_batches: self.redis.completed_batches(),
                 oldest_sent_at: self.redis.oldest_in_flight(),
+                failed_probes,
             }),
         }
     }
@@ -138,19 +141,23 @@ impl Supervisor {
             connector.allow_cached_dns(outage);
         }
 
-        // The machine reports the status of a hanging node, so a hedge must not.
+        // The status of the node is that of its installed connection, whatever happens to a second one.
+        let is_second = matches!(purpose, Purpose::Hedge | Purpose::Renew);
         let (engine, node) = (self.engine.clone(), self.node);
         let on_overdue = move |error| {
-            if purpose != Purpose::Hedge {
+            if !is_second {
                 report(&engine, EngineInput::NodeStatusChanged { node, status: NodeStatus::Down(error) });
             }
         };
 
-        // A hang may end without a new connection, and must not leave connections to the Sentinels behind.
-        let sentinels = if purpose == Purpose::Hedge { Arc::default() } else { self.attempts.sentinels.clone() };
+        // The fault may end without a new connection, and must not leave connections to the Sentinels behind.
+        let sentinels = if is_second { Arc::default() } else { self.attempts.sentinels.clone() };
         let progress = Arc::new(ConnectProgress::default());
         let tls_progress = Some(progress.clone());
-        let connecting = async move { connector.connect(&sentinels, &progress, &on_overdue).await };
+        let connecting = async move {
+            let opened = connector.connect(&sentinels, &progress, &on_overdue).await?;
+            if purpose == Purpose::Renew { connector.check_writes(opened).await } else { Ok(opened) }
+        };
         self.attempts.running.push(Attempt { id, tls_progress, connecting: connecting.boxed() });
     }
 

@@ -15,7 +15,7 @@ use crate::error::NodeError;
 use crate::id::ClientId;
 use crate::nodes::write_health::WriteHealth;
 use crate::platform::Platform;
-use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, RequestKind};
+use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, Request, RequestKind};
 use crate::redlock::replication::{ACQUIRE_SEQ, RecoveryKind};
 use crate::slab::SlotId;
 use crate::time::Instant;
@@ -26,6 +26,18 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Engine {
+    /// How many probes in a row the node has answered with an error on its present connection. Any lock that it grants
+    /// resets the count. While this grows, another connection may do better.
+    pub fn failed_probes(&self, node: usize) -> u32 {
+        self.context.nodes().write_health(node).failed_probes()
+    }
+
+    /// The probe that the node gets, so that it can be tried on another connection. `None` if no client is open.
+    pub fn write_probe(&self, node: usize) -> Option<Request> {
+        let key_prefix = self.context.clients.key_prefixes().next()?;
+        Some(self.context.redlock.build_write_probe(node, key_prefix))
+    }
+
     /// Learns from a reply whether the node refuses writes, or schedules a probe if the reply only suggests so.
     pub(super) fn track_write_refusal(&mut self, platform: &mut dyn Platform, node: usize, envelope: &ReplyEnvelope) {
         if let Reply::Membership(MembershipReply { was_write_refused: true, .. }) = envelope.reply {

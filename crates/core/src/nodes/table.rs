@@ -87,6 +87,8 @@ impl NodeTable {
     /// Judges the server on a new connection, unless it is the same as before. The node's entry still has its old
     /// status.
     fn on_connected(&mut self, config: &Config, now: Instant, node: usize, identity: &ServerIdentity) -> bool {
+        self.write_health[node].on_connected();
+
         let encounter = self.classify(config, now, node, identity);
         let duplicates_disconnected_node =
             self.find_duplicated_node(node).is_some_and(|original| !self.is_connected(original));

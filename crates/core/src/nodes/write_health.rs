@@ -22,7 +22,8 @@ enum Probes {
     /// There has been none, or something was granted since the last that failed.
     #[default]
     Passing,
-    Failing,
+    /// This many in a row have failed on the present connection.
+    Failing(u32),
     /// The ACL denies the probe's key, so it shows nothing about other keys.
     Denied,
 }
@@ -36,6 +37,18 @@ impl WriteHealth {
     /// Whether the node refuses, and a probe could show that this has ended.
     pub(crate) fn needs_probe(&self) -> bool {
         self.refusal.is_some() && self.probes != Probes::Denied
+    }
+
+    /// How many probes in a row have failed on the present connection, with no lock granted in between.
+    pub(crate) fn failed_probes(&self) -> u32 {
+        if let Probes::Failing(count) = self.probes { count } else { 0 }
+    }
+
+    /// A refusal outlasts its connection, until a lock or a probe shows that it has ended.
+    pub(crate) fn on_connected(&mut self) {
+        if let Probes::Failing(count) = &mut self.probes {
+            *count = 0;
+        }
     }
 
     pub(crate) fn on_lock_granted(&mut self) {
@@ -62,10 +75,10 @@ impl WriteHealth {
     pub(crate) fn on_probe_failed(&mut self, error: &NodeError) {
         if error.may_concern_all_locks() {
             self.refusal = Some(error.clone());
-            self.probes = Probes::Failing;
+            self.probes = Probes::Failing(self.failed_probes().saturating_add(1));
         } else if error.kind == NodeErrorKind::KeyDenied {
             // A refusal that only probes have shown must not outlive them, because nothing else might end it.
-            if self.probes == Probes::Failing {
+            if let Probes::Failing(_) = self.probes {
                 self.refusal.take_if(|refusal| !refusal.concerns_whole_server());
             }
             self.probes = Probes::Denied;

@@ -126,14 +126,21 @@ impl RedlockContext {
         self.send(node, slot_id, kind, Command::GetHolder, RequestBody::for_keys(keys));
     }
 
-    /// Acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
     pub(crate) fn send_write_probe(&mut self, node: usize, key_prefix: &str) {
+        let request = self.build_write_probe(node, key_prefix);
+        self.requests[node].push(request);
+    }
+
+    /// A request that acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
+    pub(crate) fn build_write_probe(&self, node: usize, key_prefix: &str) -> Request {
+        let request_id =
+            RequestId { slot: NO_SLOT.slot, generation: NO_SLOT.generation, kind: RequestKind::WriteProbe };
         let keys = Keys::One(format!("{key_prefix}{PROBE_INFIX}write").into());
         // A node does not record a token this far from its clock, so no fence is left behind.
         let tokens = self.config.fencing.then(|| TokenRange::starting_at(1));
 
-        let body = RequestBody { keys: &keys, id: LockId::NIL, meta: RequestMeta { tokens, ..RequestMeta::default() } };
-        self.send(node, NO_SLOT, RequestKind::WriteProbe, Command::Acquire { ttl_ms: 1 }, body);
+        let meta = RequestMeta { tokens, ..RequestMeta::default() };
+        Request::new(request_id, Command::Acquire { ttl_ms: 1 }, keys, LockId::NIL, meta, node)
     }
 
     /// Sends a request that changes no lock, for example one about a remote queue or the membership records.

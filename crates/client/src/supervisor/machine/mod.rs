@@ -1,6 +1,6 @@
 //! The decisions of a supervisor, as a pure state machine.
 //!
-//! A connection can fail in three ways:
+//! A connection can fail in four ways:
 //!
 //! - **It is closed.** Servers and load balancers close idle connections, so this need not mean that the node is down.
 //!   The supervisor buffers the requests in flight, except for acquires, and reconnects at once. If it thereby
@@ -11,17 +11,21 @@
 //!   Tail at Scale"). If there is a reply on the second but still none on the first, the second replaces it.
 //! - **It leads to the wrong server,** because DNS or the Sentinels now point elsewhere. The supervisor connects to the
 //!   new server before it gives up the old connection.
+//! - **It answers every lock with an error,** for example because its login has expired. A [`Renewal`] replaces it, but
+//!   only with a connection that does better.
 //!
 //! While there is no connection, requests fail immediately, and the supervisor retries with exponential backoff and
 //! jitter. An attempt to connect can hang too, so a process that holds locks runs several in a [`Race`].
 
 mod race;
+mod renewal;
 
 use std::time::Duration;
 
 use quorlock_core::{Instant, NodeError, NodeErrorKind, NodeStatus, ServerIdentity};
 
 use self::race::Race;
+use self::renewal::{Next, Renewal};
 
 /// The initial backoff before reconnecting. It doubles after each failure, and jitter shortens it by up to half.
 pub(super) const RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
@@ -70,6 +74,7 @@ struct Link<C> {
     health: Health<C>,
     /// Limits the rate of hedging, so that a slow server does not get a new connection for every late reply.
     next_hedge_at: Instant,
+    renewal: Renewal<C>,
 }
 
 enum Health<C> {
@@ -115,6 +120,16 @@ pub(super) struct Opened<C> {
     pub(super) connection: C,
 }
 
+impl<C> Opened<C> {
+    /// Whether this may take the place of a connection to `server` that is still open.
+    ///
+    /// Another server at the node's own address has taken the place of the first, so new processes already go there.
+    /// One at a fallback address has not, and a passing fault is no reason to leave the server that has the locks.
+    fn may_replace(&self, server: &ServerIdentity) -> bool {
+        !(self.is_fallback && self.server.is_known_to_differ_from(server))
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AttemptId(u64);
 
@@ -134,6 +149,8 @@ pub(super) enum Purpose {
     Resume,
     /// The connection hangs.
     Hedge,
+    /// The connection answers every lock with an error. The attempt only succeeds if its connection does not.
+    Renew,
 }
 
 /// The progress of the installed connection.
@@ -143,6 +160,8 @@ pub(super) struct Traffic {
     pub(super) oldest_sent_at: Option<Instant>,
     /// The number of batches to which the server has replied on this connection.
     pub(super) replied_batches: u64,
+    /// See [`Engine::failed_probes`](quorlock_core::Engine::failed_probes).
+    pub(super) failed_probes: u32,
 }
 
 pub(super) enum Input<C> {
@@ -207,6 +226,7 @@ impl<C> Machine<C> {
     /// Whether the result of this attempt is still of use.
     pub(super) fn is_waiting_for(&self, id: AttemptId) -> bool {
         match &self.state {
+            State::Connected(link) if link.renewal.is_waiting_for(id) => true,
             State::Connecting { race, .. }
             | State::Resuming { race, .. }
             | State::Connected(Link { health: Health::Hanging(Hang { hedge: Hedge::Connecting(race), .. }), .. }) => {
@@ -276,11 +296,20 @@ impl<C> Machine<C> {
                 State::Connecting { down_since, race }
             }
 
-            (State::Connected(link), Input::Pumped(traffic)) => self.check_health(link, traffic, step),
+            (State::Connected(link), Input::Pumped(traffic)) => match self.check_health(link, traffic, step) {
+                State::Connected(link) if step.actions.is_empty() => self.check_renewal(link, traffic, step),
+                state => state,
+            },
             (State::Connected(link), Input::Broken(error)) => self.disconnect(link, error, step),
             (State::Connected(link), Input::Moved(opened)) => {
                 let error = NodeError::new(NodeErrorKind::Connect, "the name of the node leads to another server");
                 self.replace(link.installed_at, error, opened, step)
+            }
+            (State::Connected(mut link), Input::AttemptEnded(attempt, result))
+                if link.renewal.is_waiting_for(attempt) =>
+            {
+                link.renewal.on_attempt_ended(result.ok().filter(|opened| opened.may_replace(&link.server)));
+                State::Connected(link)
             }
             (State::Connected(mut link), Input::AttemptEnded(attempt, result)) => {
                 self.record_hedge(&mut link, attempt, result, step);
@@ -335,7 +364,7 @@ impl<C> Machine<C> {
     }
 
     fn next_retry_at(&mut self, error: &NodeError, step: &Step<'_, C>) -> Instant {
-        let delay = self.backoff.delay_with_jitter(step.environment.random_u64());
+        let delay = with_jitter(self.backoff.delay, step.environment.random_u64());
         self.backoff.record_failure(error);
         step.now + delay
     }
@@ -351,7 +380,13 @@ impl<C> Machine<C> {
         step.actions.push(Action::Install(opened));
 
         let health = Health::Responsive { reply_due_at: None };
-        State::Connected(Link { server, installed_at: step.now, health, next_hedge_at: step.now })
+        State::Connected(Link {
+            server,
+            installed_at: step.now,
+            health,
+            next_hedge_at: step.now,
+            renewal: Renewal::new(),
+        })
     }
 
     fn back_off(&mut self, error: NodeError, down_since: Instant, step: &mut Step<'_, C>) -> State<C> {
@@ -442,10 +477,27 @@ impl<C> Machine<C> {
         State::Connected(Link { health, next_hedge_at, ..link })
     }
 
+    /// Tries a second connection while the installed one fails its probes, and switches to one that has proved better.
+    fn check_renewal(&mut self, mut link: Link<C>, traffic: Traffic, step: &mut Step<'_, C>) -> State<C> {
+        match link.renewal.advance(traffic.failed_probes, step.now, || step.environment.random_u64()) {
+            Next::Wait => {}
+            Next::Connect => link.renewal.on_attempt_started(self.start_attempt(Purpose::Renew, step)),
+            Next::TakeOver(opened) => {
+                let error =
+                    NodeError::new(NodeErrorKind::Connect, "the connection was replaced by one that grants locks");
+                if !opened.server.is_known_same_as(&link.server) {
+                    return self.replace(link.installed_at, error, opened, step);
+                }
+
+                // As after a connection has been closed, the requests in flight can simply be sent again.
+                step.actions.push(Action::Buffer(error));
+                return Self::install(opened, step);
+            }
+        }
+        State::Connected(link)
+    }
+
     /// Records the end of an attempt to open the hedge connection.
-    ///
-    /// Another server at the node's own address has taken the place of the first, so new processes already go there.
-    /// One at a fallback address has not, and a short hang is no reason to leave the server that has the locks.
     fn record_hedge(
         &mut self,
         link: &mut Link<C>,
@@ -458,7 +510,7 @@ impl<C> Machine<C> {
 
         race.remove(attempt);
         match result {
-            Ok(opened) if opened.is_fallback && opened.server.is_known_to_differ_from(&link.server) => {}
+            Ok(opened) if !opened.may_replace(&link.server) => {}
             Ok(opened) => hang.hedge = Hedge::Open { opened, wins_at: step.now + HEDGE_GRACE },
             Err(error) => self.slow_race(race, &error, step),
         }
@@ -470,6 +522,11 @@ impl<C> Machine<C> {
     }
 }
 
+/// Returns between half of the delay and all of it ("equal jitter").
+fn with_jitter(delay: Duration, random: u64) -> Duration {
+    delay / 2 + Duration::from_nanos(random % (delay.as_nanos() as u64 / 2 + 1))
+}
+
 /// Exponential backoff, which starts over once a connection has lasted for a while.
 struct Backoff {
     delay: Duration,
@@ -479,11 +536,6 @@ struct Backoff {
 
 impl Backoff {
     const INITIAL: Self = Self { delay: RECONNECT_BACKOFF, has_failed_recently: false };
-
-    /// Returns between half of the delay and all of it ("equal jitter").
-    fn delay_with_jitter(&self, random: u64) -> Duration {
-        self.delay / 2 + Duration::from_nanos(random % (self.delay.as_nanos() as u64 / 2 + 1))
-    }
 
     /// Doubles the delay, up to a maximum that depends on the error.
     fn record_failure(&mut self, error: &NodeError) {

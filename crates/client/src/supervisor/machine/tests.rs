@@ -79,7 +79,11 @@ impl Driver {
     }
 
     fn pump(&mut self, oldest_sent_ms: Option<u64>, replied_batches: u64) -> Vec<Action<()>> {
-        self.handle(Input::Pumped(Traffic { oldest_sent_at: oldest_sent_ms.map(at), replied_batches }))
+        self.handle(Input::Pumped(Traffic {
+            oldest_sent_at: oldest_sent_ms.map(at),
+            replied_batches,
+            failed_probes: 0,
+        }))
     }
 
     fn end_attempt(&mut self, result: Result<Opened<()>, NodeError>) -> Vec<Action<()>> {
@@ -453,5 +457,78 @@ mod hanging_connection {
         assert_eq!(driver.ms_to_deadline(), Some(1));
         assert_eq!(driver.wait(1).pump(Some(1), 1), [Action::Fail(timed_out())]);
         assert!(!driver.machine.is_connected());
+    }
+}
+
+mod refusing_connection {
+    use super::*;
+
+    impl Driver {
+        /// A second passes, and the engine's probe fails for this time in a row.
+        fn fail_probe(&mut self, failed_probes: u32) -> Vec<Action<()>> {
+            self.wait(1000).handle(Input::Pumped(Traffic { oldest_sent_at: None, replied_batches: 0, failed_probes }))
+        }
+
+        /// Two probes have failed on the connection to server "a", and a second connection is being made.
+        fn renewing() -> Self {
+            let mut driver = Self::connected_to(server("a"));
+            assert_eq!(driver.fail_probe(1), []);
+            assert!(matches!(driver.fail_probe(2)[..], [Action::StartAttempt(_, Purpose::Renew)]));
+            driver
+        }
+    }
+
+    #[test]
+    fn second_connections_come_at_growing_intervals_without_end_and_their_failures_change_nothing() {
+        let mut driver = Driver::connected_to(server("a"));
+        driver.environment.random = 7_999_999_999;
+
+        let mut attempt_seconds = vec![0];
+        for second in 1..=3600 {
+            if !driver.fail_probe(second).is_empty() {
+                attempt_seconds.push(second);
+                assert_eq!(driver.end_attempt(Err(error(NodeErrorKind::Auth))), []);
+            }
+        }
+
+        let intervals: Vec<u32> = attempt_seconds.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert_eq!(intervals[..6], [2, 3, 5, 9, 17, 17]);
+        assert_eq!((intervals.iter().max(), attempt_seconds.last() > Some(&3580)), (Some(&17), true));
+    }
+
+    #[test]
+    fn a_second_connection_that_grants_takes_over_once_the_first_has_failed_again() {
+        let mut driver = Driver::renewing();
+        assert_eq!(driver.end_attempt(Ok(server("a"))), []);
+        assert_eq!(driver.fail_probe(3), [], "this probe may have been in flight");
+        assert!(matches!(driver.fail_probe(4)[..], [Action::Buffer(_), Action::Install(_)]));
+    }
+
+    #[test]
+    fn the_requests_in_flight_fail_if_the_second_connection_may_lead_to_another_server() {
+        for opened in [server("b"), anonymous_server()] {
+            let mut driver = Driver::renewing();
+            driver.end_attempt(Ok(opened));
+            assert!(matches!(driver.fail_probe(4)[..], [Action::Fail(_), Action::Install(_)]));
+        }
+    }
+
+    #[test]
+    fn another_server_at_a_fallback_address_does_not_take_over() {
+        let mut driver = Driver::renewing();
+        driver.end_attempt(Ok(at_fallback_address(server("b"))));
+        assert_eq!(driver.fail_probe(4), []);
+    }
+
+    #[test]
+    fn a_connection_that_has_granted_a_lock_meanwhile_stays() {
+        let mut driver = Driver::renewing();
+        driver.fail_probe(0);
+        assert!(!driver.is_attempt_wanted());
+
+        let mut driver = Driver::renewing();
+        driver.end_attempt(Ok(server("a")));
+        assert_eq!([1, 2].map(|count| driver.fail_probe(count)), [[], []]);
+        assert!(!driver.fail_probe(4).iter().any(|action| matches!(action, Action::Install(_))));
     }
 }
