@@ -12,7 +12,7 @@ use quorlock_redis::{
     connect_timeout_error, resolve_with, watch_failovers,
 };
 use tokio::sync::Notify;
-use tokio::time::{Instant as TokioInstant, timeout, timeout_at};
+use tokio::time::{Instant as TokioInstant, sleep, timeout, timeout_at};
 
 use super::machine::{Opened, PERMANENT_ERROR_BACKOFF_MAX, RECONNECT_BACKOFF};
 use super::report;
@@ -26,6 +26,9 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to keep waiting beyond `connectTimeout` for a TLS server that has accepted the connection. If many clients
 /// connect at once, starting over would only make the server repeat its expensive handshakes.
 const TLS_HANDSHAKE_GRACE: Duration = Duration::from_secs(8);
+
+/// The pause before a server is asked once more for what it has withheld. Holders may be waiting to restore their locks.
+const ASK_AGAIN_DELAY: Duration = Duration::from_millis(100);
 
 /// The options and the password for one connection attempt.
 type ConnectParams = (Options, Option<String>);
@@ -48,6 +51,10 @@ pub(super) struct Connector {
     fetching_credentials: Arc<tokio::sync::Mutex<()>>,
     /// Whether the fixed credentials have been refused, and may have been replaced. See [`Credentials::is_provider_lazy`].
     was_refused: Arc<AtomicBool>,
+    /// Whether the node's latest connection has shown a `run_id`.
+    expects_run_id: bool,
+    /// False if the node's latest connection could receive no notifications.
+    expects_resp3: bool,
 }
 
 impl Connector {
@@ -67,12 +74,16 @@ impl Connector {
             cached_credentials: Arc::default(),
             fetching_credentials: Arc::default(),
             was_refused: Arc::default(),
+            expects_run_id: false,
+            expects_resp3: true,
         }
     }
 
-    /// See [`Options::mark_connected`].
-    pub(super) fn mark_connected(&mut self) {
+    /// Notes what the connection that is being installed offers. See also [`Options::mark_connected`].
+    pub(super) fn mark_connected(&mut self, connection: &ReadyConnection) {
         self.options.mark_connected();
+        self.expects_run_id = connection.info.identity.run_id.is_some();
+        self.expects_resp3 = connection.channel.is_ok();
     }
 
     /// Accepts a cached DNS result. Its age may grow with the length of the outage, so that lookups become rarer, but
@@ -87,11 +98,43 @@ impl Connector {
         self.options.set_dns_max_age(max_age.min(outage / 2));
     }
 
+    /// Connects to the node, and does so twice if the first connection offers less than expected.
+    ///
+    /// The handshake tolerates a refusal of `INFO` or RESP3, because some servers always refuse them. But the connection
+    /// then lacks the restart guard or its notifications for as long as it lasts, which one passing error must not cause.
+    pub(super) async fn connect(
+        &self,
+        sentinels: &SharedSentinels,
+        progress: &ConnectProgress,
+        on_overdue: &(dyn Fn(NodeError) + Sync),
+    ) -> Result<Opened<ReadyConnection>, NodeError> {
+        let deadline = TokioInstant::now() + self.connect_timeout;
+        let first = self.connect_once(sentinels, progress, on_overdue).await?;
+        if self.is_as_expected(&first.connection) {
+            return Ok(first);
+        }
+
+        let ask_again = async {
+            sleep(ASK_AGAIN_DELAY).await;
+            self.connect_once(sentinels, &ConnectProgress::default(), &|_| ()).await
+        };
+        match timeout_at(deadline, ask_again).await {
+            Ok(Ok(second)) if self.is_as_expected(&second.connection) => Ok(second),
+            _ => Ok(first),
+        }
+    }
+
+    fn is_as_expected(&self, connection: &ReadyConnection) -> bool {
+        let lacks_run_id = self.expects_run_id && connection.info.identity.run_id.is_none();
+        let lacks_resp3 = self.expects_resp3 && connection.may_speak_resp3;
+        !lacks_run_id && !lacks_resp3
+    }
+
     /// Resolves the node's address and connects to it.
     ///
     /// A lookup or a TLS handshake may continue beyond `connect_timeout`. `on_overdue` then gets a timeout error, so
     /// that calls can fail with the reason in the meantime.
-    pub(super) async fn connect(
+    async fn connect_once(
         &self,
         sentinels: &SharedSentinels,
         progress: &ConnectProgress,
@@ -281,7 +324,7 @@ impl Connector {
             loop {
                 tokio::select! {
                     () = primary_changed.notified() => {}
-                    () = tokio::time::sleep(retry_backoff.unwrap_or(RESOLVE_INTERVAL)) => {}
+                    () = sleep(retry_backoff.unwrap_or(RESOLVE_INTERVAL)) => {}
                     () = &mut watching => {}
                 }
 

@@ -163,7 +163,8 @@ impl Supervisor {
 
     /// Breaks if the engine has closed.
     fn install(&mut self, Opened { server, connection, .. }: Opened<ReadyConnection>) -> ControlFlow<()> {
-        let ReadyConnection { connection, info, channel, peer, shard } = connection;
+        self.connector.mark_connected(&connection);
+        let ReadyConnection { connection, info, channel, peer, shard, .. } = connection;
         let now = clock::now();
         self.redis.install(connection, now);
         if self.engine.is_closed() {
@@ -190,7 +191,6 @@ impl Supervisor {
         report(&self.engine, EngineInput::Subscribed { node: self.node, channel: channel.ok() });
 
         self.attempts.sentinels = Arc::default();
-        self.connector.mark_connected();
         let connector = self.connector.clone();
         self.failover = Some(async move { connector.await_failover(peer, &server).await }.boxed());
         // The connection wakes this task only once it has been pumped.
