@@ -544,6 +544,16 @@ export const mutants = {
     'A process goes on polling after the nodes have begun to accept its waiters.',
     ['context/notifications.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],
   ],
+  RefusalRenewsOthers: [
+    "One node's refusal to notify waiters also renews those of the other nodes.",
+    [
+      'context/notifications.rs',
+      'self.refusals.entry(key_prefix).or_default().insert(node, now + REFUSAL_DURATION);',
+      `let refusals = self.refusals.entry(key_prefix).or_default();
+      refusals.insert(node, now + REFUSAL_DURATION);
+      refusals.values_mut().filter(|until| now < **until).for_each(|until| *until = now + REFUSAL_DURATION);`,
+    ],
+  ],
   YieldsForEver: [
     'A process that never has to wait does not find out that other processes no longer poll.',
     ['acquire/mod.rs', 'yield_until.is_some() && context.common.is_queue_refusal_in_doubt(self.client)', 'false'],

@@ -30,7 +30,7 @@ pub(crate) struct Notifications {
     /// Indexed by node.
     subscriptions: Vec<Subscription>,
     /// By key prefix, since an ACL may treat each prefix differently.
-    refusals: BTreeMap<Arc<str>, Refusal>,
+    refusals: BTreeMap<Arc<str>, Refusals>,
 }
 
 /// Whether a node can send pub/sub notifications to this engine.
@@ -47,11 +47,8 @@ enum Subscription {
     Active(ChannelId),
 }
 
-#[derive(Clone, Copy, Debug, Hash)]
-struct Refusal {
-    nodes: NodeMask,
-    holds_until: Instant,
-}
+/// Until when the refusal of each node holds. An operator may repair the ACL of some nodes and not of others.
+type Refusals = BTreeMap<usize, Instant>;
 
 impl Notifications {
     pub(crate) fn new(node_count: usize) -> Self {
@@ -74,8 +71,8 @@ impl Notifications {
 
     /// The nodes whose queues the waiters with this prefix must not use at present.
     pub(crate) fn refusing_nodes(&self, key_prefix: &str, now: Instant) -> NodeMask {
-        let refusal = self.refusals.get(key_prefix).filter(|refusal| now < refusal.holds_until);
-        refusal.map_or_else(NodeMask::default, |refusal| refusal.nodes)
+        let refusals = self.refusals.get(key_prefix).into_iter().flatten();
+        refusals.filter(|(_, holds_until)| now < **holds_until).map(|(node, _)| *node).collect()
     }
 
     /// Whether some node cannot notify the waiters with this prefix. A refusal that is in doubt still counts.
@@ -88,23 +85,21 @@ impl Notifications {
     }
 
     pub(crate) fn is_refusal_in_doubt(&self, key_prefix: &str, now: Instant) -> bool {
-        self.refusals.get(key_prefix).is_some_and(|refusal| now >= refusal.holds_until)
+        self.has_refusal(key_prefix) && self.refusing_nodes(key_prefix, now).is_empty()
     }
 
     /// The node has a new connection, which has subscribed to this `channel` or has failed to. Its refusals are void.
     pub(crate) fn on_subscribed(&mut self, node: usize, channel: Option<ChannelId>) {
         self.subscriptions[node] = channel.map_or(Subscription::Unsupported, Subscription::Active);
-        self.refusals.retain(|_, refusal| {
-            refusal.nodes.remove(node);
-            !refusal.nodes.is_empty()
+        self.refusals.retain(|_, refusals| {
+            refusals.remove(&node);
+            !refusals.is_empty()
         });
     }
 
-    /// The node has refused a subscription or an enqueue request. The other nodes have to refuse anew if they are in doubt.
+    /// The node has refused a subscription or an enqueue request.
     pub(crate) fn on_refused(&mut self, key_prefix: Arc<str>, node: usize, now: Instant) {
-        let mut nodes = self.refusing_nodes(&key_prefix, now);
-        nodes.insert(node);
-        self.refusals.insert(key_prefix, Refusal { nodes, holds_until: now + REFUSAL_DURATION });
+        self.refusals.entry(key_prefix).or_default().insert(node, now + REFUSAL_DURATION);
     }
 
     /// A node has enqueued a waiter with this prefix.

@@ -47,11 +47,16 @@ pub(super) fn lengthen_round_trips(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec
     ops.sort_by_key(|op| op.at);
 }
 
-/// The servers deny what waiters need, so that the old process has to poll, until an operator repairs their ACL.
+/// The servers deny what waiters need, so that the old process has to poll, until an operator repairs the ACL of
+/// all of them, or of all but one.
 pub(super) fn repair_acl(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     prepare_comparison(plan);
     let permission = rng.pick(&[Permission::Channels, Permission::Queues]);
-    plan.faults.extend((0..3).map(|server| Fault::at(0, FaultKind::Deny { server, permission, duration: CHANGE_AT })));
+    let forgotten_server = rng.percent(50).then(|| rng.index(3));
+    for server in 0..3 {
+        let duration = if forgotten_server == Some(server) { plan.heal_at } else { CHANGE_AT };
+        plan.faults.push(Fault::at(0, FaultKind::Deny { server, permission, duration }));
+    }
     plan.faults.push(delay_start(OLD, 100 * MS));
 
     // A waiter that polls finds the key free much later than one that is notified.
@@ -62,7 +67,12 @@ pub(super) fn repair_acl(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     // A process that believes others to poll leaves a key free after each of its time slices.
     let use_own_key = |process, at| vec![Op { keys: 2u8 << process, ..acquire(plan, process, at, 2 * MS) }; 5];
 
+    // Each request repeats a refused subscription, so a busy process keeps hearing from a server that still denies it.
     *ops = wait_for_holder(OLD, SECOND).into();
+    if forgotten_server.is_some() {
+        let busy_times = (CHANGE_AT..COMPARE_FROM).step_by(2 * SECOND as usize);
+        ops.extend(busy_times.map(|at| Op { keys: 2, ..acquire(plan, OLD, at, 0) }));
+    }
     if rng.percent(50) {
         for (index, at) in (COMPARE_FROM..COMPARE_UNTIL).step_by(250 * MS as usize).enumerate() {
             ops.extend(wait_for_holder([OLD, NEW][index % 2], at));
