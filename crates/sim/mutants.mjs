@@ -540,6 +540,10 @@ export const mutants = {
     'Rounds that are slow even at the smallest admission window still count as a sign of overload.',
     ['queue/admission.rs', 'duration <= self.max_rtt', 'false'],
   ],
+  NearNodeSetsThePace: [
+    'Rounds are compared with those of a near node that has failed since.',
+    ['queue/admission.rs', 'distance.min(self.max_rtt)', 'distance.min(Duration::ZERO)'],
+  ],
   RefusalLastsForEver: [
     'A process goes on polling after the nodes have begun to accept its waiters.',
     ['context/notifications.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],

@@ -579,7 +579,8 @@ impl Acquisition {
         if result != VoteResult::Pending && self.round.was_sent() {
             let now = context.now();
             let timeout = context.config().round_timeout(self.params.ttl);
-            context.common.admission.on_round_finished(now, self.round.sent_at(), timeout);
+            let distance = context.nodes().quorum_min_rtt();
+            context.common.admission.on_round_finished(now, self.round.sent_at(), timeout, distance);
         }
 
         match result {

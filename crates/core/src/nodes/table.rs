@@ -101,6 +101,7 @@ impl NodeTable {
             entry.vetoes.counted_twice_until = Some(now + config.quarantine());
         }
         entry.vetoes.failover_until = None;
+        entry.min_rtt = None;
 
         // A server that has begun to hide its `run_id` may have restarted, so holders get the time to restore their keys.
         // More likely, only its ACL has changed, which must not stop it for a whole quarantine.
@@ -250,14 +251,15 @@ impl NodeTable {
         self.entries[..node].iter().position(|earlier| earlier.run_id() == Some(run_id))
     }
 
-    /// Adds a sample to the node's smoothed RTT.
+    /// Adds a sample to the node's smoothed RTT and to its minimum.
     pub(crate) fn observe_round_trip(&mut self, node: usize, rtt: Duration) {
         // The RTT only tunes delays, and would make states differ that are equal for the model checker.
         if cfg!(feature = "model-check") {
             return;
         }
 
-        let srtt = &mut self.entries[node].srtt;
+        let NodeEntry { srtt, min_rtt, .. } = &mut self.entries[node];
+        *min_rtt = Some(min_rtt.map_or(rtt, |min_rtt| min_rtt.min(rtt)));
         *srtt = if srtt.is_zero() { rtt } else { (*srtt * (SRTT_WEIGHT - 1) + rtt) / SRTT_WEIGHT };
     }
 }
@@ -455,6 +457,14 @@ impl NodeTable {
         let mut rtts: Vec<Duration> = self.entries.iter().map(|entry| entry.srtt).collect();
         rtts.sort_unstable();
         rtts[self.quorum - 1]
+    }
+
+    /// The shortest time in which the nodes that grant locks at present can form a quorum. Zero if that is unknown.
+    pub(crate) fn quorum_min_rtt(&self) -> Duration {
+        let min_rtts =
+            || (0..self.len()).filter(|node| self.is_granting(*node)).filter_map(|node| self.entries[node].min_rtt);
+        let suffices = |rtt: &Duration| min_rtts().filter(|other| other <= rtt).count() >= self.quorum;
+        min_rtts().filter(suffices).min().unwrap_or_default()
     }
 
     /// When the next quarantine ends, and the table must be refreshed.
@@ -666,6 +676,8 @@ struct NodeEntry {
     lateness: Option<NodeError>,
     /// The smoothed round-trip time. Zero before the first reply.
     srtt: Duration,
+    /// The shortest round-trip time on the present connection, since a new one may lead somewhere else.
+    min_rtt: Option<Duration>,
 }
 
 impl NodeEntry {
@@ -681,6 +693,7 @@ impl NodeEntry {
             error: Some(NodeError::still_connecting()),
             lateness: None,
             srtt: Duration::ZERO,
+            min_rtt: None,
         }
     }
 

@@ -143,7 +143,10 @@ impl Admission {
 
     /// Adapts the window to how long a round has queued at the nodes, which is the time by which it was slower than the
     /// fastest round. That delay is judged against the delay at which it would have reached its `timeout`.
-    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, timeout: Duration) {
+    ///
+    /// The fastest round may have had a near node that has failed since. So the `distance` of the present quorum, which is
+    /// the least that a round takes now, never counts as a delay either.
+    pub(crate) fn on_round_finished(&mut self, now: Instant, began: Instant, timeout: Duration, distance: Duration) {
         let is_used = 2 * (self.in_flight.len() + self.waiting.len()) >= self.window;
         if is_used {
             self.used_at = now;
@@ -151,8 +154,9 @@ impl Admission {
 
         let duration = now.saturating_duration_since(began);
         self.min_rtt = self.min_rtt.min(duration);
-        let delay = duration - self.min_rtt;
-        let max_delay = timeout.saturating_sub(self.min_rtt);
+        let base_rtt = self.min_rtt.max(distance.min(self.max_rtt));
+        let delay = duration.saturating_sub(base_rtt);
+        let max_delay = timeout.saturating_sub(base_rtt);
 
         // By the time that a round reports its delay, the window has doubled, and the releases have joined the load. So
         // slow start has to end long before the limit.
@@ -227,7 +231,7 @@ mod tests {
         let admitted = (0..count).filter(is_admitted).count();
 
         for _ in 0..admitted {
-            admission.on_round_finished(at(began_ms + duration_ms), at(began_ms), NODE_TIMEOUT);
+            admission.on_round_finished(at(began_ms + duration_ms), at(began_ms), NODE_TIMEOUT, Duration::ZERO);
         }
         while admission.admit_next(|_| false).is_some() {}
         admission.in_flight.clear();
