@@ -544,10 +544,6 @@ export const mutants = {
     'Rounds are compared with those of a near node that has failed since.',
     ['queue/admission.rs', 'distance.min(self.max_rtt)', 'distance.min(Duration::ZERO)'],
   ],
-  RefusalLastsForEver: [
-    'A process goes on polling after the nodes have begun to accept its waiters.',
-    ['context/notifications.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],
-  ],
   RefusalRenewsOthers: [
     "One node's refusal to notify waiters also renews those of the other nodes.",
     [
@@ -557,6 +553,10 @@ export const mutants = {
       refusals.insert(node, now + REFUSAL_DURATION);
       refusals.values_mut().filter(|until| now < **until).for_each(|until| *until = now + REFUSAL_DURATION);`,
     ],
+  ],
+  RefusalLastsForEver: [
+    'A process goes on polling after the nodes have begun to accept its waiters.',
+    ['context/notifications.rs', 'now + REFUSAL_DURATION', 'now + REFUSAL_DURATION * 1000'],
   ],
   YieldsForEver: [
     'A process that never has to wait does not find out that other processes no longer poll.',
