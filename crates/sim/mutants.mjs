@@ -781,6 +781,7 @@ export const mutantTests = {
   FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
   FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
   KeepsKeysOnlyWithSpareNode: 'even_if_the_first_refusal_defeats',
+  NearNodeSetsThePace: 'after_a_near_node_has_failed',
   OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',
   ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
   StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',
