@@ -197,7 +197,7 @@ describe('a run_id that is known on only one side of a reconnect', SIDE_BY_SIDE,
     assert.match(quarantine.error, /it has restarted/)
   })
 
-  test('a server that begins to deny INFO for good pauses once, and keeps its locks', async (t) => {
+  test('a server that begins to deny INFO for good keeps its locks, and is never reported as quarantined', async (t) => {
     const server = await startServer(t)
     const { proxy, redlock } = await setUp(t, { server, ...GUARDED })
     const [quarantine] = recordQuarantines(redlock)
@@ -210,7 +210,7 @@ describe('a run_id that is known on only one side of a reconnect', SIDE_BY_SIDE,
       await assertLocks(redlock)
     }
 
-    assert.deepEqual(quarantine.changes, ['quarantined', 'up', 'up'])
+    assert.deepEqual(quarantine.changes, ['up', 'up'])
     assert.equal(await lock.release(), 'released')
   })
 })

@@ -103,8 +103,8 @@ impl NodeTable {
         entry.vetoes.failover_until = None;
         entry.min_rtt = None;
 
-        // A server that has begun to hide its `run_id` may have restarted, so holders get the time to restore their keys.
-        // More likely, only its ACL has changed, which must not stop it for a whole quarantine.
+        // A server that has begun to hide its `run_id` may have restarted, so holders get the time to check their keys before
+        // it grants any. More likely, only its ACL has changed, which must not stop it for a whole quarantine.
         let was_identified = core::mem::replace(&mut entry.is_identified, identity.run_id.is_some());
         if entry.is_identified {
             entry.vetoes.unidentified_until = None;
@@ -331,9 +331,11 @@ impl NodeTable {
         self.trust(node).stale_key_wait_end()
     }
 
-    /// Whether a newly reached node is quarantined for its reclaim period or its probation, which end in a moment.
+    /// Whether a newly reached node is quarantined for its reclaim period or its probation, which end in a moment. Nothing
+    /// is known to have happened to its server, so this is no outage.
     fn is_briefly_quarantined(&self, node: usize) -> bool {
-        self.entries[node].role.is_restricted() && self.trust(node).is_undecided()
+        let NodeEntry { role, trust, error, .. } = &self.entries[node];
+        role.is_restricted() && (trust.is_undecided() || *error == Some(NodeError::unidentified()))
     }
 
     /// The identity of the node's latest server, as it was when the connection was made.
@@ -507,7 +509,7 @@ impl NodeTable {
         }
 
         let quarantined = (0..self.len()).filter(|node| self.is_briefly_quarantined(*node));
-        let mut ends: Vec<Instant> = quarantined.map(|node| self.trust(node).reclaim_end()).collect();
+        let mut ends: Vec<Instant> = quarantined.map(|node| self.entries[node].reclaim_end()).collect();
         ends.sort_unstable();
         ends.truncate(self.quorum - self.voter_count());
         ends.pop().filter(|end| *end > now)
@@ -701,6 +703,11 @@ impl NodeEntry {
     fn judge(&self, now: Instant) -> (Role, Option<NodeError>) {
         let error = self.quarantine_error(now);
         (if error.is_some() { Role::Quarantined } else { Role::Voter }, error)
+    }
+
+    /// When holders have had their time to restore their keys on the latest server.
+    fn reclaim_end(&self) -> Instant {
+        self.trust.reclaim_end().max(self.vetoes.unidentified_until.unwrap_or(Instant::ZERO))
     }
 
     fn run_id(&self) -> Option<&str> {
