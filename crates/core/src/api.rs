@@ -113,7 +113,7 @@ pub enum EngineInput {
     Inspect { slot: SlotIndex, keys: Keys },
     /// Tests whether each reachable node accepts writes. The result shows in the node's state, by the time that the
     /// node has replied to a later request.
-    ProbeWrites { client: ClientId },
+    ProbeWrites,
     /// A node has replied to a request, or the request has failed.
     Reply { node: usize, envelope: ReplyEnvelope },
     /// The state of a node's connection has changed.

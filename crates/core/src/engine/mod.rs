@@ -246,7 +246,7 @@ impl Engine {
                 self.slots.insert(call, SlotState::Inspecting(Inspection::new(&self.context, keys)));
                 self.start_if_connected(platform, call);
             }
-            EngineInput::ProbeWrites { client } => self.probe_all_nodes(client),
+            EngineInput::ProbeWrites => self.probe_all_nodes(),
             EngineInput::Reply { node, envelope } => self.on_reply(platform, node, envelope),
             EngineInput::NodeStatusChanged { node, status } => self.on_node_status(platform, node, status),
             EngineInput::Failover { node, is_pending } => self.on_failover(platform, node, is_pending),

@@ -5,16 +5,19 @@
 //! next call, because a failing health check may be the very reason why it gets none.
 //!
 //! So the engine sends a *write probe*, which is an acquire of a key that nobody needs and that expires at once. It
-//! does so repeatedly while a node refuses, once after another request has hinted at a refusal, once after a timeout,
+//! does so repeatedly while a node refuses, once after another request has hinted at a refusal, after each timeout,
 //! and whenever a health check asks. It sends none without such a reason, because some providers bill for each command.
+//!
+//! A gateway may fail only the keys with a certain prefix. So if the clients use several prefixes, each gets a probe.
 
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::engine::{Engine, SlotState};
 use crate::error::NodeError;
-use crate::id::ClientId;
 use crate::nodes::write_health::WriteHealth;
 use crate::platform::Platform;
+use crate::prelude::*;
 use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, Request, RequestKind};
 use crate::redlock::replication::{ACQUIRE_SEQ, RecoveryKind};
 use crate::slab::SlotId;
@@ -22,14 +25,17 @@ use crate::time::Instant;
 
 /// The pause before a probe. Held locks wait for its result, so it equals the longest backoff of a repair.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
-/// Replaces [`PROBE_INTERVAL`] between the probes of a process that has no lock to repair or release.
+/// Replaces [`PROBE_INTERVAL`] between the probes of a process that has no lock to acquire, repair or release.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A process may have a prefix for each of its tenants, which must not multiply the probes.
+const MAX_PROBED_PREFIXES: usize = 4;
 
 impl Engine {
-    /// How many probes in a row the node has answered with an error on its present connection. Any lock that it grants
-    /// resets the count. While this grows, another connection may do better.
+    /// How often in a row a refusing node has failed its probes on its present connection. Any lock that it grants resets
+    /// the count. While this grows, another connection may do better.
     pub fn failed_probes(&self, node: usize) -> u32 {
-        self.context.nodes().write_health(node).failed_probes()
+        let health = self.context.nodes().write_health(node);
+        if health.refusal().is_none() { 0 } else { health.failed_probes() / self.probed_prefix_count() }
     }
 
     /// The probe that the node gets, so that it can be tried on another connection. `None` if no client is open.
@@ -54,8 +60,9 @@ impl Engine {
 
         match request_id.kind {
             RequestKind::WriteProbe => {
+                let prefix_count = self.probed_prefix_count();
                 self.update_write_health(platform, node, |health| match error {
-                    Some(error) => health.on_probe_failed(error),
+                    Some(error) => health.on_probe_failed(error, prefix_count),
                     None if is_granted => health.on_probe_granted(),
                     None => {}
                 });
@@ -113,9 +120,11 @@ impl Engine {
             return;
         }
 
-        let has_locks =
-            self.slots.iter().any(|(_, state)| matches!(state, SlotState::Lease(_) | SlotState::Release(_)));
-        self.schedule_probe(node, if has_locks { PROBE_INTERVAL } else { IDLE_PROBE_INTERVAL });
+        let is_waiting = self
+            .slots
+            .iter()
+            .any(|(_, state)| matches!(state, SlotState::Acquiring(_) | SlotState::Lease(_) | SlotState::Release(_)));
+        self.schedule_probe(node, if is_waiting { PROBE_INTERVAL } else { IDLE_PROBE_INTERVAL });
     }
 
     /// Makes sure that the node is probed after `delay` at the latest.
@@ -131,29 +140,43 @@ impl Engine {
         reachable.map(|(_, due_at)| *due_at).min()
     }
 
-    /// Sends the probes that are due, with the key prefix of any open client.
     pub(super) fn send_due_probes(&mut self) {
-        let context = &mut self.context;
+        let now = self.context.now();
+        let nodes = self.context.nodes();
 
-        self.probes_due_at.retain(|node, due_at| {
-            if context.now() < *due_at || !context.nodes().is_reachable(*node) {
-                return true;
-            }
-            if let Some(key_prefix) = context.clients.key_prefixes().next() {
-                context.redlock.send_write_probe(*node, key_prefix);
-            }
-            false
-        });
+        let due = self.probes_due_at.extract_if(.., |node, due_at| now >= *due_at && nodes.is_reachable(*node));
+        for (node, _) in due.collect::<Vec<_>>() {
+            self.send_probes(node);
+        }
     }
 
     /// Probes every reachable node at once, on behalf of a health check.
-    pub(super) fn probe_all_nodes(&mut self, client: ClientId) {
-        let key_prefix = self.context.key_prefix(client).clone();
-
+    pub(super) fn probe_all_nodes(&mut self) {
         for node in 0..self.context.nodes().len() {
             if self.context.nodes().is_reachable(node) {
-                self.context.redlock.send_write_probe(node, &key_prefix);
+                self.send_probes(node);
             }
         }
+    }
+
+    fn send_probes(&mut self, node: usize) {
+        for key_prefix in self.probed_prefixes() {
+            self.context.redlock.send_write_probe(node, &key_prefix);
+        }
+    }
+
+    /// The first few distinct key prefixes of the open clients.
+    fn probed_prefixes(&self) -> Vec<Arc<str>> {
+        let mut prefixes = Vec::new();
+        for prefix in self.context.clients.key_prefixes() {
+            if prefixes.len() < MAX_PROBED_PREFIXES && !prefixes.contains(prefix) {
+                prefixes.push(prefix.clone());
+            }
+        }
+        prefixes
+    }
+
+    fn probed_prefix_count(&self) -> u32 {
+        self.probed_prefixes().len().max(1) as u32
     }
 }

@@ -22,7 +22,7 @@ enum Probes {
     /// There has been none, or something was granted since the last that failed.
     #[default]
     Passing,
-    /// This many in a row have failed on the present connection.
+    /// The last has failed, and this many in a row have done so on the present connection, which may be none yet.
     Failing(u32),
     /// The ACL denies the probe's key, so it shows nothing about other keys.
     Denied,
@@ -72,10 +72,13 @@ impl WriteHealth {
         self.probes = Probes::Passing;
     }
 
-    pub(crate) fn on_probe_failed(&mut self, error: &NodeError) {
+    /// The probes take turns among `prefix_count` key prefixes, so that many failures in a row include each of them.
+    pub(crate) fn on_probe_failed(&mut self, error: &NodeError, prefix_count: u32) {
         if error.may_concern_all_locks() {
-            self.refusal = Some(error.clone());
             self.probes = Probes::Failing(self.failed_probes().saturating_add(1));
+            if error.concerns_whole_server() || self.failed_probes() >= prefix_count {
+                self.refusal = Some(error.clone());
+            }
         } else if error.kind == NodeErrorKind::KeyDenied {
             // A refusal that only probes have shown must not outlive them, because nothing else might end it.
             if let Probes::Failing(_) = self.probes {

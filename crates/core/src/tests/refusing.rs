@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::fixture::{Fixture, config, ms, params};
+use super::fixture::{Fixture, OTHER_LOCK, config, long_wait, ms, params};
 use crate::{
     AcquireParams, ClientEventKind, Config, EngineInput, NodeChange, NodeError, NodeErrorKind, NodeState, NodeStatus,
     Reply, ReplyEnvelope, Request, RequestId, RequestKind, RestartGuard, ServerIdentity,
@@ -65,7 +65,7 @@ impl Fixture {
     }
 
     fn probe(&mut self) {
-        self.step(EngineInput::ProbeWrites { client: 0 });
+        self.step(EngineInput::ProbeWrites);
         self.settle();
     }
 }
@@ -253,7 +253,7 @@ fn renewals_and_releases_back_off_on_a_read_only_node_and_are_sent_once_it_recov
 fn a_short_lock_survives_if_its_only_node_accepts_writes_again_before_the_next_probe() {
     let mut fixture = Fixture::new(1);
     let slot = fixture.hold_lock(renewed("k", ms(90)));
-    fixture.step(EngineInput::ProbeWrites { client: 0 });
+    fixture.step(EngineInput::ProbeWrites);
 
     fixture.watch_last_node(ms(50), Some(NodeErrorKind::ReadOnly));
     fixture.run_for(ms(200));
@@ -317,6 +317,47 @@ fn an_error_for_one_lock_costs_one_probe_and_changes_no_state() {
     }
 }
 
+#[test]
+fn a_node_is_only_refusing_if_it_fails_the_probes_of_all_key_prefixes() {
+    let other_key = &format!("tenant:{PROBE_KEY}")[..];
+    for (failing, state) in [
+        (&[PROBE_KEY][..], NodeState::Up),
+        (&[other_key], NodeState::Up),
+        (&[PROBE_KEY, other_key], NodeState::Refusing),
+    ] {
+        let mut fixture = Fixture::new(1);
+        for _ in 0..2 {
+            fixture.engine.add_client(fixture.now, "tenant:");
+        }
+
+        for _ in 0..3 {
+            fixture.step(EngineInput::ProbeWrites);
+            for probe in fixture.take_requests(0) {
+                if probe.keys.iter().any(|key| failing.contains(&key)) {
+                    fixture.reply_with_error(0, probe.request_id, NodeErrorKind::Protocol);
+                } else {
+                    fixture.execute(0, &probe);
+                }
+            }
+            assert_eq!(fixture.state_of(0), state, "{failing:?}");
+            fixture.now = fixture.now + ms(10);
+        }
+    }
+}
+
+/// The refusal would otherwise seem to last for a second, after which a fallback takes over.
+#[test]
+fn a_process_with_a_waiter_notices_the_end_of_a_refusal_within_a_tenth_of_a_second() {
+    let mut fixture = Fixture::new(1);
+    fixture.nodes[0].set_forever("k", OTHER_LOCK);
+    fixture.acquire(long_wait("k"));
+    fixture.watch_last_node(ms(300), Some(NodeErrorKind::Protocol));
+    assert_eq!(fixture.state_of(0), NodeState::Refusing);
+
+    fixture.run_for(ms(100));
+    assert_eq!(fixture.state_of(0), NodeState::Up);
+}
+
 /// A process without calls, as after a failed health check, would otherwise never find out.
 #[test]
 fn a_refusal_that_a_probe_has_found_ends_once_the_probe_gets_as_far_as_the_acl() {
@@ -346,7 +387,7 @@ fn where_the_acl_denies_the_probe_a_generic_error_begins_a_refusal_and_a_granted
 #[test]
 fn the_error_of_a_connection_that_has_ended_is_no_refusal() {
     let mut fixture = Fixture::new(3);
-    fixture.step(EngineInput::ProbeWrites { client: 0 });
+    fixture.step(EngineInput::ProbeWrites);
     fixture.report_down(2);
     fixture.fail_requests(2, NodeErrorKind::Auth);
 
