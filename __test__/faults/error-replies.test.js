@@ -142,20 +142,27 @@ describe('the way back', SIDE_BY_SIDE, () => {
     const proxy = await ErrorProxy.start(t, server.port)
     proxy.failWith((_, connection) => connection === 1 && 'ERR IAM Authentication service is not available.')
 
-    await assertLocks(createRedlock(t, { url: proxy.url, password: 'token' }))
+    const password = t.mock.fn(() => 'token')
+    await assertLocks(createRedlock(t, { url: proxy.url, password }))
+    assert.equal(password.mock.callCount(), 1)
     assert.equal((await server.command('PUBSUB', 'CHANNELS')).length, 1)
   })
 
-  test('a provider that always refuses HELLO and INFO gets no further connection for that', async (t) => {
-    const proxy = await ErrorProxy.start(t, cluster.ports[0])
-    proxy.failWith((words) => (words[0] === 'HELLO' || readsInfo(words)) && 'ERR invalid request')
+  for (const [what, refuse] of [
+    ['HELLO and INFO', (words) => (words[0] === 'HELLO' || readsInfo(words)) && 'ERR invalid request'],
+    ['RESP3', ([name, version]) => name === 'HELLO' && version === '3' && 'NOPROTO unsupported protocol version'],
+  ]) {
+    test(`a provider that always refuses ${what} gets no further connection for that`, async (t) => {
+      const proxy = await ErrorProxy.start(t, cluster.ports[0])
+      proxy.failWith(refuse)
 
-    const redlock = createRedlock(t, proxy.url, { restartGuard: undefined })
-    await assertLocks(redlock)
-    await sleep(1500) // longer than the pause before a second connection
-    await assertLocks(redlock)
-    assert.equal(proxy.accepted, 2, 'one for each version of RESP')
-  })
+      const redlock = createRedlock(t, proxy.url, { restartGuard: undefined })
+      await assertLocks(redlock)
+      await sleep(1500) // longer than the pause before a second connection
+      await assertLocks(redlock)
+      assert.equal(proxy.accepted, 2, 'one for each version of RESP')
+    })
+  }
 })
 
 const readsInfo = ([name, script]) => name === 'INFO' || (name === 'EVAL' && script.includes("'INFO'"))

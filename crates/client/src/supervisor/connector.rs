@@ -53,7 +53,7 @@ pub(super) struct Connector {
     was_refused: Arc<AtomicBool>,
     /// Whether the node's latest connection has shown a `run_id`.
     expects_run_id: bool,
-    /// False if the node's latest connection could receive no notifications.
+    /// Whether the node's latest connection could receive notifications. The first one is expected to.
     expects_resp3: bool,
 }
 
@@ -98,43 +98,11 @@ impl Connector {
         self.options.set_dns_max_age(max_age.min(outage / 2));
     }
 
-    /// Connects to the node, and does so twice if the first connection offers less than expected.
-    ///
-    /// The handshake tolerates a refusal of `INFO` or RESP3, because some servers always refuse them. But the connection
-    /// then lacks the restart guard or its notifications for as long as it lasts, which one passing error must not cause.
-    pub(super) async fn connect(
-        &self,
-        sentinels: &SharedSentinels,
-        progress: &ConnectProgress,
-        on_overdue: &(dyn Fn(NodeError) + Sync),
-    ) -> Result<Opened<ReadyConnection>, NodeError> {
-        let deadline = TokioInstant::now() + self.connect_timeout;
-        let first = self.connect_once(sentinels, progress, on_overdue).await?;
-        if self.is_as_expected(&first.connection) {
-            return Ok(first);
-        }
-
-        let ask_again = async {
-            sleep(ASK_AGAIN_DELAY).await;
-            self.connect_once(sentinels, &ConnectProgress::default(), &|_| ()).await
-        };
-        match timeout_at(deadline, ask_again).await {
-            Ok(Ok(second)) if self.is_as_expected(&second.connection) => Ok(second),
-            _ => Ok(first),
-        }
-    }
-
-    fn is_as_expected(&self, connection: &ReadyConnection) -> bool {
-        let lacks_run_id = self.expects_run_id && connection.info.identity.run_id.is_none();
-        let lacks_resp3 = self.expects_resp3 && connection.may_speak_resp3;
-        !lacks_run_id && !lacks_resp3
-    }
-
     /// Resolves the node's address and connects to it.
     ///
     /// A lookup or a TLS handshake may continue beyond `connect_timeout`. `on_overdue` then gets a timeout error, so
     /// that calls can fail with the reason in the meantime.
-    async fn connect_once(
+    pub(super) async fn connect(
         &self,
         sentinels: &SharedSentinels,
         progress: &ConnectProgress,
@@ -285,11 +253,33 @@ impl Connector {
         }
 
         let connected = connected.unwrap_or_else(|_| Err(timeout_error()));
-        let connection = connected.inspect_err(|error| self.on_attempt_failed(error))?;
+        let mut connection = connected.inspect_err(|error| self.on_attempt_failed(error))?;
         lock(&self.cached_credentials).take();
+
+        // The handshake tolerates a refusal of `INFO` or RESP3, because some servers always refuse them. But the connection
+        // then lacks the restart guard or its notifications for as long as it lasts, which one passing error must not cause.
+        if !self.is_as_expected(&connection) {
+            let ask_again = async {
+                sleep(ASK_AGAIN_DELAY).await;
+                connect(&options, password.as_deref(), endpoints, &ConnectProgress::default()).await
+            };
+            // If the second connection hangs, the first must still be in time for the calls that wait for it.
+            let time_left = deadline.saturating_duration_since(TokioInstant::now());
+            if let Ok(Ok(second)) = timeout(time_left / 2, ask_again).await
+                && self.is_as_expected(&second)
+            {
+                connection = second;
+            }
+        }
 
         let is_fallback = connection.peer.is_some_and(|peer| address_changed(endpoints, peer));
         Ok(Opened { server: connection.info.identity.clone(), is_fallback, connection })
+    }
+
+    fn is_as_expected(&self, connection: &ReadyConnection) -> bool {
+        let lacks_run_id = self.expects_run_id && connection.info.identity.run_id.is_none();
+        let lacks_resp3 = self.expects_resp3 && connection.is_resp3_refusal_in_doubt;
+        !lacks_run_id && !lacks_resp3
     }
 
     fn timeout_text(&self) -> String {

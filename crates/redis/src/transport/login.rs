@@ -39,6 +39,8 @@ pub(crate) struct RawConnection {
     pub(crate) push_messages: UnboundedReceiver<PushInfo>,
     /// Why the server has refused RESP3, if it has. There are no push messages then.
     pub(crate) resp3_refusal: Option<NodeError>,
+    /// The refusal was `NOPROTO`, by which a server says that it does not speak this version.
+    pub(crate) lacks_resp3: bool,
 }
 
 impl RawConnection {
@@ -81,6 +83,7 @@ pub(crate) async fn log_in<S: Stream + 'static>(
             let raw = set_up(&resp2, reopen.await?).await;
             RawConnection {
                 resp3_refusal: Some(refusal),
+                lacks_resp3: error.code() == Some("NOPROTO"),
                 ..raw.map_err(|error| login_error(options, password, &error))?
             }
         }
@@ -127,6 +130,7 @@ async fn set_up(info: &RedisConnectionInfo, stream: impl Stream + 'static) -> Re
         replies: Vec::new(),
         push_messages,
         resp3_refusal: None,
+        lacks_resp3: false,
     })
 }
 

@@ -58,6 +58,7 @@ impl<C> Renewal<C> {
 
     /// Follows the first connection. As soon as that grants anything, the renewal is called off.
     pub(super) fn advance(&mut self, failed_probes: u32, now: Instant, random: impl FnOnce() -> u64) -> Next<C> {
+        // The count may have been reset and have risen again since the last input.
         if failed_probes == 0 || failed_probes < self.failed_probes {
             *self = Self::new();
             return Next::Wait;
