@@ -356,8 +356,8 @@ impl Engine {
         if envelope.reply.error().is_none() {
             self.context.redlock.nodes.note_reply(node, self.context.redlock.now);
         }
-        self.track_write_refusal(platform, node, &envelope);
         self.track_lateness(platform, node);
+        self.track_write_refusal(platform, node, &envelope);
 
         match kind {
             RequestKind::Lock { .. } | RequestKind::Transfer | RequestKind::Release | RequestKind::RaiseFence => {

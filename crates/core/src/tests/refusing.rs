@@ -421,6 +421,18 @@ fn nodes_that_always_reply_too_late_stay_down_until_they_reply_in_time_even_with
 }
 
 #[test]
+fn an_idle_process_that_has_a_quorum_without_a_late_node_probes_it_every_twenty_seconds() {
+    let mut fixture = Fixture::new(3);
+    fixture.reply_late(2);
+    fixture.reply_late(2);
+    assert_eq!(fixture.watch_last_node(ms(19_990), None).len(), 0);
+    assert_eq!(fixture.state_of(2), NodeState::Down);
+
+    assert_eq!(fixture.watch_last_node(ms(60_000), None).len(), 1);
+    assert_eq!(fixture.state_of(2), NodeState::Up);
+}
+
+#[test]
 fn a_late_node_is_up_again_even_if_the_acl_denies_its_probe() {
     let mut fixture = Fixture::new(3);
     fixture.reply_late(2);
