@@ -9,7 +9,9 @@ const { test } = require('node:test')
 const { setFlagsFromString } = require('node:v8')
 const { runInNewContext } = require('node:vm')
 const { attachLogger } = require('../../dist/nestjs/logger')
-const { createRedlock, uniqueKey, Redlock } = require('../helpers/quorlock')
+const { PARTS } = require('../../dist/runtime/symbols')
+const { createRedlock, uniqueKey, FallbackLock, Redlock } = require('../helpers/quorlock')
+const { freePort } = require('../../testbed/ports')
 const { sleep, waitFor } = require('../../testbed/wait')
 
 setFlagsFromString('--expose-gc')
@@ -42,6 +44,17 @@ test('an unreferenced Redlock is garbage-collected even while its password funct
 
   assert.ok(await isCollected(await createAndDrop()))
   for (const resolve of resolvers) resolve('too late')
+})
+
+test('an unreferenced FallbackLock is garbage-collected even during an outage', async () => {
+  const url = `redis://127.0.0.1:${await freePort()}`
+  const createAndDrop = async () => {
+    const redlock = new Redlock({ nodes: url })
+    await new FallbackLock(redlock, 'local').withLock(uniqueKey(), 5000, () => {})
+    return new WeakRef(redlock[PARTS]().source)
+  }
+
+  assert.ok(await isCollected(await createAndDrop()))
 })
 
 test('the logger of RedlockModule does not keep a logged error from being garbage-collected', async (t) => {

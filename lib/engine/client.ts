@@ -143,6 +143,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#finalStats?.hasQuorum ?? this.#nativeClient.hasQuorum()
   }
 
+  getDelayForTtl(ttl: number): number {
+    return this.#finalStats ? 0 : this.#nativeClient.getDelayForTtl(ttl)
+  }
+
   stats(): Stats {
     return this.#finalStats ?? decodeStats(this.#nativeClient.stats(), this)
   }

@@ -1,5 +1,5 @@
-// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. They all wait in the same
-// place and move together, so they keep their order.
+// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. The calls for one key wait
+// in the same place and move together, so they keep their order.
 //
 // This is a circuit breaker (Nygard, "Release It!"), but it follows the engine's view of the nodes instead of counting
 // failed calls. So it also acts while no call arrives, and for calls that are only waiting for a holder.
@@ -11,10 +11,9 @@ import type { Partition } from '../events/emitter'
 import type { LockSource } from '../lock/source'
 import { TIMING } from '../options/options'
 import type { Clock } from '../runtime/clock'
-import type { NodeStats, Stats } from '../types'
+import type { LockKey, NodeStats, Stats } from '../types'
 import { Route } from './route'
 
-/** Calls wait at the fallback while the breaker is open, and at the nodes in every other state. */
 type State =
   /** The nodes grant locks. */
   | 'closed'
@@ -22,8 +21,14 @@ type State =
   | 'undecided'
   /** An outage has begun, which may be no more than a blip. */
   | 'failing'
+  /**
+   * The same, but a call's wait has already ended in it, so new calls use the fallback. Those that were waiting stay at
+   * the nodes, because a blip would otherwise give each of their keys a second holder.
+   */
+  | 'tripped'
+  /** All calls wait at the fallback. */
   | 'open'
-  /** The quorum is back, but has granted no lock yet. If it is lost again, the old outage simply goes on. */
+  /** There is a quorum, but it has granted no lock since the last failure. If it is lost, that outage simply goes on. */
   | 'halfOpen'
 
 /** What the states of the nodes amount to. */
@@ -34,13 +39,15 @@ const TRANSITIONS: Record<State, Record<Condition, State>> = {
   closed: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   undecided: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   failing: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
+  tripped: { quorum: 'halfOpen', outage: 'tripped', connecting: 'undecided', clusterDown: 'undecided' },
   open: { quorum: 'halfOpen', outage: 'open', connecting: 'open', clusterDown: 'undecided' },
   halfOpen: { quorum: 'halfOpen', outage: 'open', connecting: 'undecided', clusterDown: 'undecided' },
 }
 
 /**
  * How long each state lasts, and what follows if the nodes have not changed by then. A state that follows itself only
- * looks at them again, because not every change has an event: a quarantine may end without one, for example.
+ * looks at them again, because not every change has an event: a quarantine may end without one, for example. `tripped`
+ * keeps the timer of `failing`.
  */
 const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State }>> = {
   undecided: { after: 'recheckInterval', next: 'undecided' },
@@ -56,7 +63,17 @@ export class CircuitBreaker {
 
   #state: State = 'closed'
   #cancelTimeout: (() => void) | undefined
-  #route = new Route(null)
+
+  #atNodes = new Route(null)
+  /** Null unless the breaker is tripped or open. */
+  #atFallback: Route | null = null
+  /** The keys that calls were waiting for when the breaker tripped. New calls for these queue up behind them. */
+  #awaitedKeys: ReadonlySet<string> = new Set()
+  /** By TTL, the calls that stay in the fallback because restarted servers are still too young for them. */
+  readonly #detours = new Map<number, Route>()
+  /** Resolves once the waiters of the routes that have ended have arrived. Until then, a new call would overtake them. */
+  arrival: Promise<void> | null = null
+
   /** The nodes as the breaker last saw them. `stats()` is too slow to be read for every call. */
   #nodes: readonly NodeStats[] = []
 
@@ -68,9 +85,31 @@ export class CircuitBreaker {
   }
 
   /** A call never goes to the fallback while there is a quorum, even if the breaker has not heard of it yet. */
-  getRoute(): Route {
-    if (this.#state === 'open' && this.#partition.hasQuorum) this.#enter('halfOpen')
-    return this.#route
+  chooseRoute(key: LockKey): Route {
+    if (this.#atFallback !== null && this.#partition.hasQuorum) this.#enter('halfOpen')
+
+    const isAwaited = this.#state === 'tripped' && [key].flat().some((one) => this.#awaitedKeys.has(one))
+    return this.#atFallback === null || isAwaited ? this.#atNodes : this.#atFallback
+  }
+
+  /** Where a call that has been recalled from the fallback has to stay until the nodes can grant its TTL, if anywhere. */
+  findDetour(ttl: number, outage: QuorumUnavailableError): Route | undefined {
+    const delayMs = this.#partition.getDelayForTtl(ttl)
+    if (delayMs > 0 && !this.#detours.has(ttl)) {
+      const detour = new Route(outage)
+      const end = () => {
+        this.#detours.delete(ttl)
+        this.#end(detour)
+      }
+      this.#detours.set(ttl, detour)
+      this.#clock.after(Math.ceil(delayMs), end, { unref: true })
+    }
+    return this.#detours.get(ttl)
+  }
+
+  /** Whether a new call would be sent to the fallback. */
+  get isOut(): boolean {
+    return this.#atFallback !== null && !this.#partition.hasQuorum
   }
 
   /**
@@ -94,10 +133,22 @@ export class CircuitBreaker {
   /**
    * A call's wait has ended in an outage. While there is a quorum, that concerns only this call, whose TTL may be too
    * long for restarted servers. But the engine may also be just about to notice that the nodes hang.
+   *
+   * Returns the route on which the call falls back. While there is a quorum, that is one of its own, which never ends.
    */
-  handleFailure(outage: QuorumUnavailableError): void {
+  handleFailure(outage: QuorumUnavailableError): Route {
+    this.handleNodeChange()
+
     if (this.#partition.hasQuorum) this.#enter('halfOpen')
-    else if (this.#state !== 'open') this.#enter('open', outage)
+    else if (this.#state === 'failing') this.#trip(outage)
+    else if (this.#atFallback === null) this.#enter('open', outage)
+    return this.#atFallback ?? new Route(outage)
+  }
+
+  #trip(outage: QuorumUnavailableError): void {
+    this.#state = 'tripped'
+    this.#atFallback = new Route(outage)
+    this.#awaitedKeys = this.#atNodes.listKeys()
   }
 
   #handleTimeout(stateAfterTimeout: State): void {
@@ -113,16 +164,48 @@ export class CircuitBreaker {
 
   #enter(state: State, outage?: QuorumUnavailableError): void {
     this.#cancelTimeout?.()
+    // A source that is draining takes no new calls, so the waiters have to stay where they are.
     if (this.#primary.isDraining) return
+
+    const wasOpen = this.#state === 'open'
     this.#state = state
+    this.#startTimeout()
 
-    const timeout = TIMEOUTS[state]
-    this.#cancelTimeout =
-      timeout && this.#clock.after(TIMING[timeout.after], () => this.#handleTimeout(timeout.next), { unref: true })
+    if (state !== 'open') this.#leaveFallback()
+    else if (!wasOpen) this.#leaveNodes(outage ?? this.#describeOutage())
+  }
 
-    const isOpen = state === 'open'
-    const wasOpen = this.#route.outage !== null
-    if (isOpen !== wasOpen) this.#route = this.#route.redirect(isOpen ? (outage ?? this.#describeOutage()) : null)
+  #leaveFallback(): void {
+    const route = this.#atFallback
+    this.#atFallback = null
+    if (route !== null) this.#end(route)
+  }
+
+  #leaveNodes(outage: QuorumUnavailableError): void {
+    const route = this.#atNodes
+    this.#atNodes = new Route(null)
+    this.#atFallback ??= new Route(outage)
+    this.#end(route)
+  }
+
+  /** An outage may never end, so the timer must not keep an instance alive that its user has dropped. */
+  #startTimeout(): void {
+    const timeout = TIMEOUTS[this.#state]
+    if (timeout === undefined) return
+
+    const reference = new WeakRef<CircuitBreaker>(this)
+    const onTimeout = () => {
+      const breaker = reference.deref()
+      if (breaker !== undefined) breaker.#handleTimeout(timeout.next)
+    }
+    this.#cancelTimeout = this.#clock.after(TIMING[timeout.after], onTimeout, { unref: true })
+  }
+
+  #end(route: Route): void {
+    const arrival = route.end(this.arrival).then(() => {
+      if (this.arrival === arrival) this.arrival = null
+    })
+    this.arrival = arrival
   }
 
   #describeOutage(): QuorumUnavailableError {

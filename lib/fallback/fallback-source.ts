@@ -69,40 +69,34 @@ export class FallbackSource implements LockSource {
     if (!canFallBack) return this.#askPrimary(request, breaker)
 
     const deadline = this.#settings.clock.now() + this.#getWait(request)
-    let route = breaker.getRoute()
-    while (route.arrival !== null) {
-      await route.arrival
-      route = breaker.getRoute()
+    let route = breaker.chooseRoute(request.key)
+    while (breaker.arrival !== null) {
+      await breaker.arrival
+      route = breaker.chooseRoute(request.key)
     }
 
     for (let hasMoved = false; ; hasMoved = true) {
       const { outage } = route
-      const lease = await route.wait(hasMoved ? this.#withDeadline(request, deadline) : request, (movable) => {
-        if (outage === null) return this.#waitForPrimary(movable, deadline, breaker)
-        if (!hasMoved && breaker.hasRefusingNode) return this.#probePrimary(movable, deadline, breaker, outage)
-        return this.#askFallback(movable, outage)
-      })
-      if (lease !== null) return lease
+      try {
+        const lease = await route.wait(hasMoved ? this.#withDeadline(request, deadline) : request, (movable) => {
+          if (outage === null) return this.#askPrimary(movable, breaker)
+          if (!hasMoved && breaker.hasRefusingNode) return this.#probePrimary(movable, deadline, breaker, outage)
+          return this.#askFallback(movable, outage)
+        })
+        if (lease !== null) return lease
 
-      route = breaker.getRoute()
-    }
-  }
-
-  /** If the nodes fail the call although they have a quorum, the breaker does not open, and the call falls back alone. */
-  async #waitForPrimary(request: LockRequest, deadline: number, breaker: CircuitBreaker): Promise<Lease> {
-    try {
-      return await this.#askPrimary(request, breaker)
-    } catch (error) {
-      if (!isOutage(error)) throw error
-
-      breaker.handleFailure(error)
-      return this.#askFallback(this.#withDeadline(request, deadline), error)
+        route = breaker.chooseRoute(request.key)
+        if (outage !== null && route.outage === null) route = breaker.findDetour(request.ttl, outage) ?? route
+      } catch (error) {
+        if (outage !== null || !isOutage(error)) throw error
+        route = breaker.handleFailure(error)
+      }
     }
   }
 
   /**
-   * Tries the nodes although the breaker is open, and falls back as soon as they fail. If they report a holder, the call
-   * waits for that, a second at a time, because the fallback would not know of it.
+   * Tries the nodes although the breaker is open, and falls back as soon as they fail. Nodes that have recovered may report
+   * a holder instead, which does not end their refusal. The call then waits there, a second at a time, while they do so.
    */
   async #probePrimary(
     request: LockRequest,
@@ -125,7 +119,10 @@ export class FallbackSource implements LockSource {
     }
   }
 
-  /** A few nodes may have refused a call because of another probe. `tryWithLock` hears only of a real holder. */
+  /**
+   * Whether the nodes have reported a holder. It takes a quorum of votes, since the process may have refused the call by
+   * itself, behind another probe. `tryWithLock` has already checked that.
+   */
   #provesHolder({ method }: LockRequest, { votes }: LockContendedError): boolean {
     return method === 'tryWithLock' || countLiveNodes(votes) >= this.#settings.native.quorum
   }
@@ -222,8 +219,7 @@ export class FallbackSource implements LockSource {
 
   /** Ends the degraded state once a quorum has voted, unless some partition is still out. */
   #handleVote(): void {
-    const isOpen = (breaker: CircuitBreaker) => breaker.getRoute().outage !== null
-    if (this.#isDegraded && ![...this.#breakers.values()].some(isOpen)) this.#setDegraded(undefined)
+    if (this.#isDegraded && ![...this.#breakers.values()].some(({ isOut }) => isOut)) this.#setDegraded(undefined)
   }
 
   /** Enters or leaves the degraded state, and emits `degraded` if that is a change. */

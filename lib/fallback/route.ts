@@ -1,11 +1,13 @@
-// The place where the calls of one partition wait, for as long as its circuit breaker does not send them elsewhere.
+// A place where calls of one partition wait, for as long as its circuit breaker does not send them elsewhere.
 
 import type { QuorumUnavailableError } from '../errors/classes'
 import type { Lease } from '../lock/lease'
 import type { LockRequest } from '../options/options'
 import { CombinedSignal } from '../runtime/abort-listeners'
+import type { LockKey } from '../types'
 
 interface Waiter {
+  readonly key: LockKey
   /** Resolves once the call has its outcome, or has been withdrawn from where it waited. */
   readonly attempt: Promise<void>
   /** Sends the call on to the next route, unless it has its outcome. */
@@ -15,9 +17,6 @@ interface Waiter {
 export class Route {
   /** Why calls wait at the fallback. Null if they wait at the nodes. */
   readonly outage: QuorumUnavailableError | null
-
-  /** Resolves once the waiters of the previous route have arrived. Until then, a new call would overtake them. */
-  arrival: Promise<void> | null = null
 
   readonly #controller = new AbortController()
   /** In the order of their arrival. */
@@ -37,32 +36,34 @@ export class Route {
         this.#waiters.delete(waiter)
         resolve(lease)
       }
+      // A call that has only been withdrawn stays pending, until `end` moves it together with the others.
       const onError = (error: unknown) => {
         this.#waiters.delete(waiter)
         if (!ended.aborted || error !== ended.reason) reject(error)
       }
 
-      const waiter = { attempt: ask({ ...request, signal }).then(onGrant, onError), move: () => resolve(null) }
+      const attempt = ask({ ...request, signal }).then(onGrant, onError)
+      const waiter = { key: request.key, attempt, move: () => resolve(null) }
       this.#waiters.add(waiter)
 
       // `ask` may run a user's listener, whose own call can end this route.
-      if (ended.aborted) waiter.attempt.then(waiter.move)
+      if (ended.aborted) attempt.then(waiter.move)
     })
   }
 
+  listKeys(): Set<string> {
+    return new Set([...this.#waiters].flatMap(({ key }) => key))
+  }
+
   /**
-   * Ends this route and returns the next. A source takes more microtasks to give up some calls than others, so the
-   * waiters only move once it has given up all of them.
+   * Withdraws the waiters, and resolves once they have moved on. A source takes more microtasks to give up some calls than
+   * others, so they only move once it has given up all of them, and not before an `earlierMove` is over.
    */
-  redirect(outage: QuorumUnavailableError | null): Route {
-    const next = new Route(outage)
+  async end(earlierMove: Promise<void> | null): Promise<void> {
     const waiters = [...this.#waiters]
     this.#controller.abort()
 
-    next.arrival = Promise.all([this.arrival, ...waiters.map(({ attempt }) => attempt)]).then(() => {
-      for (const waiter of waiters) waiter.move()
-      next.arrival = null
-    })
-    return next
+    await Promise.all([earlierMove, ...waiters.map(({ attempt }) => attempt)])
+    for (const waiter of waiters) waiter.move()
   }
 }

@@ -1,11 +1,61 @@
 'use strict'
 
-// Calls that are ended at the very moment at which the fallback grants their lock.
+// Calls that wait while a FallbackLock switches, and calls that are ended at the very moment at which the fallback grants
+// their lock.
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { openWithNodesDown } = require('./unreachable-nodes')
-const { uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
+const { overrideTiming, uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
+const { openWithFallback } = require('../../unit/test-redlock/helpers')
+
+describe('while the nodes fail and recover', () => {
+  const isDegraded = ({ degraded }) => degraded
+
+  test('a try-lock that falls back in a blip takes no waiter with it, nor the new calls behind one', async (t) => {
+    overrideTiming(t, { fallbackAfter: 1000 })
+    const { nodes, redlock } = openWithFallback(t, 'local')
+    const holder = await redlock.acquire('busy', 30_000)
+    const before = redlock.withLock('busy', 5000, isDegraded)
+
+    await nodes.failNodes(3)
+    assert.equal((await redlock.tryAcquire('free', 5000)).degraded, true)
+    const after = redlock.withLock('busy', 5000, isDegraded)
+    await nodes.advance(100)
+    await nodes.failNodes(0)
+
+    await holder.release()
+    await nodes.advance(1000)
+    assert.deepEqual(await Promise.all([before, after]), [false, false])
+  })
+
+  test('a waiter stays in the fallback until restarted servers can grant its TTL, and no longer', async (t) => {
+    const { nodes, redlock } = openWithFallback(t, 'local')
+    await nodes.restartNode(2)
+    await nodes.advance(11_000)
+    await nodes.failNodes(2)
+    const holder = await redlock.acquire('busy', 60_000, { wait: 0 })
+
+    const grants = []
+    const take = (name) =>
+      redlock.acquire('busy', 30_000, { wait: 60_000 }).then(({ degraded }) => grants.push([name, degraded]))
+    take('first')
+    take('second')
+    await nodes.restartNode(0)
+    await nodes.restartNode(1)
+    await nodes.failNodes(0)
+    await nodes.advance(5000)
+    assert.equal(redlock.stats().hasQuorum, true)
+
+    await holder.release()
+    await nodes.advance(100)
+    assert.deepEqual(grants, [['first', true]])
+
+    // The first lock has not expired yet, so the second can only come from the nodes.
+    await nodes.advance(29_000)
+    assert.deepEqual(grants.at(-1), ['second', false])
+  })
+})
 
 describe('at the moment at which the fallback grants a lock', () => {
   test('a call that is aborted just as the fallback grants its lock either gets the lock or leaves it free', async (t) => {

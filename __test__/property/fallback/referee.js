@@ -24,6 +24,8 @@ class Observed {
   lostSince = Infinity
   /** The last moment at which the instance had a reason to use its fallback. */
   outageSeenAt = -Infinity
+  /** When a call's wait has first ended in the present loss of the quorum. From then on, new calls may fall back. */
+  trippedAt = Infinity
   isDegraded = false
   isClosed = false
 
@@ -131,6 +133,7 @@ class Referee {
       const { hasQuorum } = instance.redlock.stats()
       const hasLostItForLong = this.#age(instance.lostSince) >= SWITCH_MS - LOOK_INTERVAL_MS
       if (hasLostItForLong || (!hasQuorum && this.#continuesOutage(instance))) instance.outageSeenAt = now
+      if (hasQuorum && instance.lostSince !== Infinity) this.#onQuorumBack(instance)
 
       instance.quorumSince = hasQuorum ? Math.min(instance.quorumSince, now) : Infinity
       instance.lostSince = hasQuorum ? Infinity : Math.min(instance.lostSince, now)
@@ -142,6 +145,15 @@ class Referee {
     }
   }
 
+  #onQuorumBack(instance) {
+    if (instance.trippedAt !== Infinity) instance.outageSeenAt = this.#world.now()
+    instance.trippedAt = Infinity
+
+    for (const call of this.#waiters) {
+      if (this.#instances[call.instance] === instance) call.hasLongTtl ||= this.#world.mayRefuseTtl(call.ttl)
+    }
+  }
+
   /** A call whose wait ends while the nodes cannot serve it may fall back, however short the fault has been. */
   #noteEndOfWait(call) {
     const instance = this.#instances[call.instance]
@@ -150,7 +162,11 @@ class Referee {
     if (this.#age(Math.min(call.began, instance.lostSince)) < outageWait - 1) return
 
     call.hasLongTtl ||= this.#world.mayRefuseTtl(call.ttl)
-    if (call.hasLongTtl || instance.lostSince !== Infinity) instance.outageSeenAt = this.#world.now()
+    if (call.hasLongTtl) instance.outageSeenAt = this.#world.now()
+    if (instance.lostSince !== Infinity) {
+      call.hasRunOut = true
+      instance.trippedAt = Math.min(instance.trippedAt, this.#world.now())
+    }
   }
 
   #continuesOutage(instance) {
@@ -164,7 +180,9 @@ class Referee {
 
     const isInTime = this.#age(instance.quorumSince) <= SWITCH_MS
     this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
-    if (this.#world.isExact) this.#expect(this.#continuesOutage(instance), `${call.name} does not fall back for a blip`)
+
+    const hasReason = call.hasRunOut || call.began >= instance.trippedAt || this.#continuesOutage(instance)
+    if (this.#world.isExact) this.#expect(hasReason, `${call.name} does not fall back for a blip`)
   }
 
   #checkProgress(call) {
@@ -191,7 +209,7 @@ class Referee {
 
   #checkOrder(call) {
     // A call that has run out of time tries at once, whoever is ahead.
-    const hasTime = (one) => !one.hasLongTtl && this.#age(one.began) < getWait(one) - 1
+    const hasTime = (one) => !one.hasLongTtl && !one.hasRunOut && this.#age(one.began) < getWait(one) - 1
     const waitsInOrder = (one) => isPlain(one) && hasTime(one)
     if (!waitsInOrder(call)) return
 
