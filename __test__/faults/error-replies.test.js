@@ -204,20 +204,19 @@ describe('a run_id that is known on only one side of a reconnect', SIDE_BY_SIDE,
     assert.match(quarantine.error, /it has restarted/)
   })
 
-  test('a server that begins to deny INFO for good keeps its locks, and is never reported as quarantined', async (t) => {
+  test('a server that begins to deny INFO for good keeps its locks, and only pauses the calls for a moment', async (t) => {
     const server = await startServer(t)
     const { proxy, redlock } = await setUp(t, { server, ...GUARDED })
     const [quarantine] = recordQuarantines(redlock)
     const lock = await redlock.acquire(uniqueKey(), 600_000)
 
     await server.command('ACL', 'SETUSER', 'default', '-info')
-    for (let reconnects = 1; reconnects <= 2; reconnects += 1) {
-      proxy.disconnect()
-      await waitFor(() => quarantine.changes.filter((change) => change === 'up').length === reconnects)
-      await assertLocks(redlock)
-    }
+    const disconnectedAt = performance.now()
+    proxy.disconnect()
+    await assertLocks(redlock)
 
-    assert.deepEqual(quarantine.changes, ['up', 'up'])
+    assert.ok(performance.now() - disconnectedAt >= 990, 'holders had no second in which to check their locks')
+    assert.ok(!quarantine.changes.includes('quarantined'))
     assert.equal(await lock.release(), 'released')
   })
 })

@@ -335,7 +335,9 @@ impl NodeTable {
     /// is known to have happened to its server, so this is no outage.
     fn is_briefly_quarantined(&self, node: usize) -> bool {
         let NodeEntry { role, trust, error, .. } = &self.entries[node];
-        role.is_restricted() && (trust.is_undecided() || *error == Some(NodeError::unidentified()))
+        // This error is only given if no longer quarantine applies.
+        let is_only_unidentified = || *error == Some(NodeError::unidentified());
+        role.is_restricted() && (trust.is_undecided() || is_only_unidentified())
     }
 
     /// The identity of the node's latest server, as it was when the connection was made.

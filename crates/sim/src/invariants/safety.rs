@@ -13,7 +13,7 @@ use quorlock_core::{
 
 use super::key_indices;
 use crate::clock::{MS, SECOND, Time};
-use crate::plan::{FaultKind, FaultModel};
+use crate::plan::{Fault, FaultKind, FaultModel, Permission};
 use crate::scenarios::flaky_server::settling_time;
 use crate::simulation::Simulation;
 use crate::world::call::{Call, CallState, KEYS, permit_index, permit_key};
@@ -237,6 +237,11 @@ impl Simulation {
         let has_reclaim_period = is_new_process && config.restart_guard != RestartGuard::Off;
         let restarted = self.servers.iter().filter(|server| server.run > 0).count().max(1);
         let reclaim_period = if has_reclaim_period { Duration::from_secs(restarted as u64) } else { Duration::ZERO };
+
+        // Any process has one of about two seconds when a server begins to hide its `run_id`, or first shows it.
+        let hides_info = |fault: &&Fault| matches!(fault.kind, FaultKind::Deny { permission: Permission::Info, .. });
+        let denial_count = self.plan.faults.iter().filter(hides_info).count() as u32;
+        let reclaim_period = reclaim_period + Duration::from_millis(2100) * denial_count;
 
         // Such a call also tries the other permits of a semaphore that seem free, with a round and a scan each time.
         // That takes a noticeable time only if replies are late.

@@ -317,7 +317,10 @@ impl<C> Machine<C> {
             }
 
             (State::Resuming { server, error, .. }, Input::AttemptEnded(_, result)) => match result {
-                Ok(opened) if opened.server.is_known_same_as(&server) => Self::install(opened, step),
+                // If the `run_id` has vanished, the engine pauses the node by itself.
+                Ok(opened) if server.run_id.is_some() && !opened.server.is_known_to_differ_from(&server) => {
+                    Self::install(opened, step)
+                }
                 Ok(_) => self.back_off(error, now, step),
                 Err(error) => self.back_off(error, now, step),
             },

@@ -317,7 +317,6 @@ mod closed_connection {
         let mut driver = Driver::connected_to(anonymous_server());
         driver.handle(Input::Broken(closed()));
         assert_eq!(driver.end_attempt(Ok(anonymous_server())), [Action::Fail(closed())]);
-        assert_eq!(Driver::resuming().end_attempt(Ok(anonymous_server())), [Action::Fail(closed())]);
     }
 
     #[test]
