@@ -133,22 +133,27 @@ impl Connector {
         opened
     }
 
-    /// Sends the engine's write probe on a connection that is not installed, and fails unless it passes.
+    /// Sends the engine's write probes on a connection that is not installed, and fails unless one of them is granted.
     ///
-    /// It also passes if the ACL denies its key. That is further than the probes of the installed connection get, and as
-    /// far as any can.
+    /// It also passes if the ACL denies all their keys. That is further than the probes of the installed connection get, and
+    /// as far as any can.
     pub(super) async fn check_writes(
         &self,
         mut opened: Opened<ReadyConnection>,
     ) -> Result<Opened<ReadyConnection>, NodeError> {
-        let probe = self.engine.state().engine.write_probe(self.node);
-        let probe = probe.ok_or_else(|| NodeError::new(NodeErrorKind::Connect, "closed"))?;
+        let probes = self.engine.state().engine.write_probes(self.node);
+        let timeout_error = |_| NodeError::new(NodeErrorKind::Timeout, format!("no answer {}", self.timeout_text()));
 
-        match timeout(self.connect_timeout, opened.connection.connection.exchange(probe)).await {
-            Ok(Ok(Some(error)) | Err(error)) if error.kind != NodeErrorKind::KeyDenied => Err(error),
-            Ok(_) => Ok(opened),
-            Err(_) => Err(NodeError::new(NodeErrorKind::Timeout, format!("no answer {}", self.timeout_text()))),
+        let mut failure = None;
+        for probe in probes {
+            let exchange = timeout(self.connect_timeout, opened.connection.connection.exchange(probe));
+            match exchange.await.map_err(timeout_error)?? {
+                None => return Ok(opened),
+                Some(error) if error.kind == NodeErrorKind::KeyDenied => {}
+                error => failure = error,
+            }
         }
+        failure.map_or(Ok(opened), Err)
     }
 
     /// See [`Options::is_partition`].

@@ -384,7 +384,7 @@ impl Engine {
             }
             RequestKind::Mark { client } => self.on_mark_reply(node, client, &envelope.reply),
             RequestKind::SyncMembership => self.on_membership_reply(platform, node, envelope.reply),
-            RequestKind::WriteProbe | RequestKind::Untracked => {}
+            RequestKind::WriteProbe { .. } | RequestKind::Untracked => {}
         }
     }
 

@@ -8,14 +8,14 @@
 //! does so repeatedly while a node refuses or is late, once after another request has hinted at a refusal, and
 //! whenever a health check asks. It sends none without such a reason, because some providers bill for each command.
 //!
-//! A gateway may fail only the keys with a certain prefix. So if the clients use several prefixes, each gets a probe.
+//! A gateway may fail only the keys with a certain prefix. So probes come in rounds, with one for each prefix in use.
 
 use alloc::sync::Arc;
 use core::time::Duration;
 
 use crate::engine::{Engine, SlotState};
-use crate::error::NodeError;
-use crate::nodes::write_health::WriteHealth;
+use crate::error::{NodeError, NodeErrorKind};
+use crate::nodes::write_health::{ProbeResult, WriteHealth};
 use crate::platform::Platform;
 use crate::prelude::*;
 use crate::protocol::{MembershipReply, Reply, ReplyEnvelope, Request, RequestKind};
@@ -29,21 +29,28 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a probe whose reply was too late, unless the quorum depends on that node.
 const LATE_PROBE_INTERVAL: Duration = Duration::from_secs(20);
-/// A process may have a prefix for each of its tenants, which must not multiply the probes.
-const MAX_PROBED_PREFIXES: usize = 4;
+/// A process may have a prefix for each of a thousand tenants. A round then covers only the first of them.
+const MAX_PROBED_PREFIXES: usize = 16;
 
 impl Engine {
-    /// How often in a row a refusing node has failed its probes on its present connection. Any lock that it grants resets
-    /// the count. While this grows, another connection may do better.
+    /// How many rounds of probes in a row have failed on the node's present connection. Any lock that it grants resets the
+    /// count. While this grows, another connection may do better.
     pub fn failed_probes(&self, node: usize) -> u32 {
-        let health = self.context.nodes().write_health(node);
-        if health.refusal().is_none() { 0 } else { health.failed_probes() / self.probed_prefix_count() }
+        self.context.nodes().write_health(node).failed_probes()
     }
 
-    /// The probe that the node gets, so that it can be tried on another connection. `None` if no client is open.
-    pub fn write_probe(&self, node: usize) -> Option<Request> {
-        let key_prefix = self.context.clients.key_prefixes().next()?;
-        Some(self.context.redlock.build_write_probe(node, key_prefix))
+    /// A round of probes for the node, which can also be tried on another connection. Empty if no client is open.
+    pub fn write_probes(&self, node: usize) -> Vec<Request> {
+        let mut prefixes = Vec::new();
+        for prefix in self.context.clients.key_prefixes() {
+            if prefixes.len() < MAX_PROBED_PREFIXES && !prefixes.contains(&prefix) {
+                prefixes.push(prefix);
+            }
+        }
+
+        let build =
+            |prefix: &Arc<str>| self.context.redlock.build_write_probe(node, prefix, prefixes.last() == Some(&prefix));
+        prefixes.iter().copied().map(build).collect()
     }
 
     /// Learns from a reply whether the node refuses writes, or schedules a probe if the reply only suggests so.
@@ -61,14 +68,20 @@ impl Engine {
         let is_granted = vote.error.is_none() && !vote.granted.is_empty();
 
         match request_id.kind {
-            RequestKind::WriteProbe => {
-                let prefix_count = self.probed_prefix_count();
-                self.update_write_health(platform, node, |health| match error {
-                    Some(error) => health.on_probe_failed(error, prefix_count),
-                    None if is_granted => health.on_probe_granted(),
-                    None => {}
-                });
-                return self.schedule_next_probe(node);
+            RequestKind::WriteProbe { ends_round } => {
+                let result = match error {
+                    Some(error) if error.may_concern_all_locks() => ProbeResult::Failed(error.clone()),
+                    Some(error) if error.kind == NodeErrorKind::KeyDenied => ProbeResult::Denied,
+                    None if is_granted => ProbeResult::Granted,
+                    _ => ProbeResult::Unknown,
+                };
+                self.update_write_health(platform, node, |health| health.on_probe_result(result));
+
+                if ends_round {
+                    self.update_write_health(platform, node, WriteHealth::on_probe_round_finished);
+                    self.schedule_next_probe(node);
+                }
+                return;
             }
             // An intent lock, whose slot is empty, also uses this sequence number to extend its keys.
             RequestKind::Lock { seq: ACQUIRE_SEQ } if self.slots.get(sender).is_some() => {
@@ -121,8 +134,18 @@ impl Engine {
         }
     }
 
+    /// Brings the probes of late nodes forward, in case another node has failed and the quorum now depends on them.
+    pub(super) fn probe_late_nodes(&mut self) {
+        for node in 0..self.context.nodes().len() {
+            if self.context.nodes().is_late(node) && self.probes_due_at.contains_key(&node) {
+                self.probe_if_in_doubt(node);
+            }
+        }
+    }
+
     /// Repeats a probe for as long as the node is late, or refuses and probes can show that.
     fn schedule_next_probe(&mut self, node: usize) {
+        // A node counts as disconnected from the moment at which a reply is overdue.
         if !self.context.nodes().is_connected(node) {
             return self.schedule_probe(node, LATE_PROBE_INTERVAL);
         }
@@ -170,23 +193,8 @@ impl Engine {
     }
 
     fn send_probes(&mut self, node: usize) {
-        for key_prefix in self.probed_prefixes() {
-            self.context.redlock.send_write_probe(node, &key_prefix);
+        for probe in self.write_probes(node) {
+            self.context.redlock.send_write_probe(node, probe);
         }
-    }
-
-    /// The first few distinct key prefixes of the open clients.
-    fn probed_prefixes(&self) -> Vec<Arc<str>> {
-        let mut prefixes = Vec::new();
-        for prefix in self.context.clients.key_prefixes() {
-            if prefixes.len() < MAX_PROBED_PREFIXES && !prefixes.contains(prefix) {
-                prefixes.push(prefix.clone());
-            }
-        }
-        prefixes
-    }
-
-    fn probed_prefix_count(&self) -> u32 {
-        self.probed_prefixes().len().max(1) as u32
     }
 }

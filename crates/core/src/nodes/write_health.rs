@@ -14,9 +14,23 @@ use crate::error::{NodeError, NodeErrorKind};
 pub(crate) struct WriteHealth {
     refusal: Option<NodeError>,
     probes: Probes,
+    /// The best result so far in the round of probes whose replies are arriving. A round has a probe for each key prefix.
+    round: ProbeResult,
 }
 
-/// What the latest probes have shown.
+/// What a probe, or a whole round of them, has shown.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) enum ProbeResult {
+    /// The probe has failed with its connection, or has found its key taken.
+    #[default]
+    Unknown,
+    /// The ACL denies the probe's key, so it shows nothing about other keys.
+    Denied,
+    Failed(NodeError),
+    Granted,
+}
+
+/// What the latest rounds of probes have shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Probes {
     /// There has been none, or something was granted since the last that failed.
@@ -24,7 +38,7 @@ enum Probes {
     Passing,
     /// The last has failed, and this many in a row have done so on the present connection, which may be none yet.
     Failing(u32),
-    /// The ACL denies the probe's key, so it shows nothing about other keys.
+    /// The ACL denies the keys of all probes.
     Denied,
 }
 
@@ -39,13 +53,14 @@ impl WriteHealth {
         self.refusal.is_some() && self.probes != Probes::Denied
     }
 
-    /// How many probes in a row have failed on the present connection, with no lock granted in between.
+    /// How many rounds of probes in a row have failed on the present connection, with no lock granted in between.
     pub(crate) fn failed_probes(&self) -> u32 {
         if let Probes::Failing(count) = self.probes { count } else { 0 }
     }
 
     /// A refusal outlasts its connection, until a lock or a probe shows that it has ended.
     pub(crate) fn on_connected(&mut self) {
+        self.round = ProbeResult::Unknown;
         if let Probes::Failing(count) = &mut self.probes {
             *count = 0;
         }
@@ -67,24 +82,33 @@ impl WriteHealth {
         }
     }
 
-    pub(crate) fn on_probe_granted(&mut self) {
-        self.refusal = None;
-        self.probes = Probes::Passing;
+    /// A round passes if any of its probes does, and counts as denied only if none has shown more.
+    pub(crate) fn on_probe_result(&mut self, result: ProbeResult) {
+        use ProbeResult::{Denied, Failed, Granted, Unknown};
+
+        if matches!((&self.round, &result), (Unknown, _) | (Denied, Failed(_)) | (_, Granted)) {
+            self.round = result;
+        }
     }
 
-    /// The probes take turns among `prefix_count` key prefixes, so that many failures in a row include each of them.
-    pub(crate) fn on_probe_failed(&mut self, error: &NodeError, prefix_count: u32) {
-        if error.may_concern_all_locks() {
-            self.probes = Probes::Failing(self.failed_probes().saturating_add(1));
-            if error.concerns_whole_server() || self.failed_probes() >= prefix_count {
-                self.refusal = Some(error.clone());
+    pub(crate) fn on_probe_round_finished(&mut self) {
+        match core::mem::take(&mut self.round) {
+            ProbeResult::Unknown => {}
+            ProbeResult::Denied => {
+                // A refusal that only probes have shown must not outlive them, because nothing else might end it.
+                if let Probes::Failing(_) = self.probes {
+                    self.refusal.take_if(|refusal| !refusal.concerns_whole_server());
+                }
+                self.probes = Probes::Denied;
             }
-        } else if error.kind == NodeErrorKind::KeyDenied {
-            // A refusal that only probes have shown must not outlive them, because nothing else might end it.
-            if let Probes::Failing(_) = self.probes {
-                self.refusal.take_if(|refusal| !refusal.concerns_whole_server());
+            ProbeResult::Failed(error) => {
+                self.refusal = Some(error);
+                self.probes = Probes::Failing(self.failed_probes().saturating_add(1));
             }
-            self.probes = Probes::Denied;
+            ProbeResult::Granted => {
+                self.refusal = None;
+                self.probes = Probes::Passing;
+            }
         }
     }
 }

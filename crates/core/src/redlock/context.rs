@@ -126,15 +126,14 @@ impl RedlockContext {
         self.send(node, slot_id, kind, Command::GetHolder, RequestBody::for_keys(keys));
     }
 
-    pub(crate) fn send_write_probe(&mut self, node: usize, key_prefix: &str) {
-        let request = self.build_write_probe(node, key_prefix);
-        self.requests[node].push(request);
+    pub(crate) fn send_write_probe(&mut self, node: usize, probe: Request) {
+        self.requests[node].push(probe);
     }
 
     /// A request that acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
-    pub(crate) fn build_write_probe(&self, node: usize, key_prefix: &str) -> Request {
-        let request_id =
-            RequestId { slot: NO_SLOT.slot, generation: NO_SLOT.generation, kind: RequestKind::WriteProbe };
+    pub(crate) fn build_write_probe(&self, node: usize, key_prefix: &str, ends_round: bool) -> Request {
+        let kind = RequestKind::WriteProbe { ends_round };
+        let request_id = RequestId { slot: NO_SLOT.slot, generation: NO_SLOT.generation, kind };
         let keys = Keys::One(format!("{key_prefix}{PROBE_INFIX}write").into());
         // A node does not record a token this far from its clock, so no fence is left behind.
         let tokens = self.config.fencing.then(|| TokenRange::starting_at(1));

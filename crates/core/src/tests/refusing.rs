@@ -75,7 +75,7 @@ fn renewed(key: &str, ttl: Duration) -> AcquireParams {
 }
 
 fn count_probes(requests: &[Request]) -> usize {
-    requests.iter().filter(|request| request.request_id.kind == RequestKind::WriteProbe).count()
+    requests.iter().filter(|request| matches!(request.request_id.kind, RequestKind::WriteProbe { .. })).count()
 }
 
 #[test]
@@ -318,30 +318,31 @@ fn an_error_for_one_lock_costs_one_probe_and_changes_no_state() {
 }
 
 #[test]
-fn a_node_is_only_refusing_if_it_fails_the_probes_of_all_key_prefixes() {
-    let other_key = &format!("tenant:{PROBE_KEY}")[..];
-    for (failing, state) in [
-        (&[PROBE_KEY][..], NodeState::Up),
-        (&[other_key], NodeState::Up),
-        (&[PROBE_KEY, other_key], NodeState::Refusing),
-    ] {
+fn with_several_key_prefixes_a_node_is_refusing_if_it_fails_a_probe_and_grants_none() {
+    use NodeErrorKind::{KeyDenied, Oom, Protocol};
+    let errors = [None, Some(KeyDenied), Some(Oom), Some(Protocol)];
+
+    for replies in errors.into_iter().flat_map(|first| errors.map(|second| [first, second])) {
         let mut fixture = Fixture::new(1);
         for _ in 0..2 {
             fixture.engine.add_client(fixture.now, "tenant:");
         }
+        while fixture.next_node_change().is_some() {}
 
         for _ in 0..3 {
+            fixture.now = fixture.now + ms(10);
             fixture.step(EngineInput::ProbeWrites);
-            for probe in fixture.take_requests(0) {
-                if probe.keys.iter().any(|key| failing.contains(&key)) {
-                    fixture.reply_with_error(0, probe.request_id, NodeErrorKind::Protocol);
-                } else {
-                    fixture.execute(0, &probe);
+            for (index, probe) in fixture.take_requests(0).iter().enumerate() {
+                match replies[index] {
+                    Some(kind) => fixture.reply_with_error(0, probe.request_id, kind),
+                    None => fixture.execute(0, probe),
                 }
             }
-            assert_eq!(fixture.state_of(0), state, "{failing:?}");
-            fixture.now = fixture.now + ms(10);
         }
+
+        let is_refusing = !replies.contains(&None) && replies != [Some(KeyDenied); 2];
+        let changes = [fixture.next_node_change(), fixture.next_node_change()];
+        assert_eq!(changes, [is_refusing.then_some((0, NodeState::Refusing)), None], "{replies:?}");
     }
 }
 
@@ -430,6 +431,17 @@ fn an_idle_process_that_has_a_quorum_without_a_late_node_probes_it_every_twenty_
 
     assert_eq!(fixture.watch_last_node(ms(60_000), None).len(), 1);
     assert_eq!(fixture.state_of(2), NodeState::Up);
+}
+
+#[test]
+fn a_late_node_is_probed_as_soon_as_the_quorum_comes_to_depend_on_it() {
+    let mut fixture = Fixture::new(3);
+    fixture.reply_late(2);
+    fixture.reply_late(2);
+
+    fixture.report_down(1);
+    fixture.settle();
+    assert!(fixture.engine.can_grant_locks(fixture.now));
 }
 
 #[test]

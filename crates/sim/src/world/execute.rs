@@ -43,7 +43,7 @@ impl Simulation {
         let state = &mut self.servers[server];
 
         match request.command {
-            _ if request.request_id.kind == RequestKind::WriteProbe => {}
+            _ if matches!(request.request_id.kind, RequestKind::WriteProbe { .. }) => {}
             _ if request.command.is_acquire() && reply.vote().is_some_and(|vote| !vote.granted.is_empty()) => {
                 state.granted_at.extend(request.keys.iter_arcs().map(|key| (key.clone(), now)));
                 state.grant_count += 1;
