@@ -143,8 +143,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#finalStats?.hasQuorum ?? this.#nativeClient.hasQuorum()
   }
 
-  getDelayForTtl(ttl: number): number {
-    return this.#finalStats ? 0 : this.#nativeClient.getDelayForTtl(ttl)
+  isTooYoungFor(ttl: number): boolean {
+    return !this.#finalStats && this.#nativeClient.isTooYoungFor(ttl)
   }
 
   stats(): Stats {

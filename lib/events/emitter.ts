@@ -17,8 +17,8 @@ const PUBLIC_EVENTS: readonly (keyof RedlockEvents)[] = ['lost', 'nodeDown', 'no
 export interface Partition {
   /** The same as in `stats()`, which takes longer the more calls there have been at once. */
   readonly hasQuorum: boolean
-  /** In how many milliseconds restarted servers will be old enough to grant this TTL. Zero if that is not what it takes. */
-  getDelayForTtl(ttl: number): number
+  /** Whether a lock with this TTL can only be granted once restarted servers have grown older. */
+  isTooYoungFor(ttl: number): boolean
   stats(): Stats
 }
 

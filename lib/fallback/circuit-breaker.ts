@@ -34,7 +34,7 @@ type State =
 /** What the states of the nodes amount to. */
 type Condition = 'quorum' | 'outage' | 'connecting' | 'clusterDown'
 
-/** The next state, by the present one and the condition of the nodes. */
+/** The next state, by the present one and the condition of the nodes. Only a failed call leads into `tripped`. */
 const TRANSITIONS: Record<State, Record<Condition, State>> = {
   closed: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   undecided: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
@@ -67,8 +67,6 @@ export class CircuitBreaker {
   #atNodes = new Route(null)
   /** Null unless the breaker is tripped or open. */
   #atFallback: Route | null = null
-  /** The keys that calls were waiting for when the breaker tripped. New calls for these queue up behind them. */
-  #awaitedKeys: ReadonlySet<string> = new Set()
   /** By TTL, the calls that stay in the fallback because restarted servers are still too young for them. */
   readonly #detours = new Map<number, Route>()
   /** Resolves once the waiters of the routes that have ended have arrived. Until then, a new call would overtake them. */
@@ -88,21 +86,16 @@ export class CircuitBreaker {
   chooseRoute(key: LockKey): Route {
     if (this.#atFallback !== null && this.#partition.hasQuorum) this.#enter('halfOpen')
 
-    const isAwaited = this.#state === 'tripped' && [key].flat().some((one) => this.#awaitedKeys.has(one))
+    const isAwaited = this.#state === 'tripped' && this.#atNodes.hasWaiterFor(key)
     return this.#atFallback === null || isAwaited ? this.#atNodes : this.#atFallback
   }
 
-  /** Where a call that has been recalled from the fallback has to stay until the nodes can grant its TTL, if anywhere. */
+  /** Where a call waits in the fallback while restarted servers are too young for its TTL. Undefined if they are not. */
   findDetour(ttl: number, outage: QuorumUnavailableError): Route | undefined {
-    const delayMs = this.#partition.getDelayForTtl(ttl)
-    if (delayMs > 0 && !this.#detours.has(ttl)) {
+    if (!this.#detours.has(ttl) && this.#partition.isTooYoungFor(ttl)) {
       const detour = new Route(outage)
-      const end = () => {
-        this.#detours.delete(ttl)
-        this.#end(detour)
-      }
       this.#detours.set(ttl, detour)
-      this.#clock.after(Math.ceil(delayMs), end, { unref: true })
+      this.#watchDetour(ttl, detour)
     }
     return this.#detours.get(ttl)
   }
@@ -134,21 +127,21 @@ export class CircuitBreaker {
    * A call's wait has ended in an outage. While there is a quorum, that concerns only this call, whose TTL may be too
    * long for restarted servers. But the engine may also be just about to notice that the nodes hang.
    *
-   * Returns the route on which the call falls back. While there is a quorum, that is one of its own, which never ends.
+   * Returns the route on which the call falls back. That is one of its own if the nodes have failed it for no known reason.
    */
-  handleFailure(outage: QuorumUnavailableError): Route {
+  handleFailure(ttl: number, outage: QuorumUnavailableError): Route {
     this.handleNodeChange()
 
     if (this.#partition.hasQuorum) this.#enter('halfOpen')
     else if (this.#state === 'failing') this.#trip(outage)
     else if (this.#atFallback === null) this.#enter('open', outage)
-    return this.#atFallback ?? new Route(outage)
+    return this.#atFallback ?? this.findDetour(ttl, outage) ?? new Route(outage)
   }
 
+  /** Bypasses `#enter`, because no waiter moves and the timer runs on. */
   #trip(outage: QuorumUnavailableError): void {
     this.#state = 'tripped'
     this.#atFallback = new Route(outage)
-    this.#awaitedKeys = this.#atNodes.listKeys()
   }
 
   #handleTimeout(stateAfterTimeout: State): void {
@@ -199,6 +192,15 @@ export class CircuitBreaker {
       if (breaker !== undefined) breaker.#handleTimeout(timeout.next)
     }
     this.#cancelTimeout = this.#clock.after(TIMING[timeout.after], onTimeout, { unref: true })
+  }
+
+  #watchDetour(ttl: number, detour: Route): void {
+    if (this.#partition.isTooYoungFor(ttl)) {
+      this.#clock.after(TIMING.recheckInterval, () => this.#watchDetour(ttl, detour), { unref: true })
+    } else {
+      this.#detours.delete(ttl)
+      this.#end(detour)
+    }
   }
 
   #end(route: Route): void {

@@ -51,8 +51,12 @@ export class Route {
     })
   }
 
-  listKeys(): Set<string> {
-    return new Set([...this.#waiters].flatMap(({ key }) => key))
+  hasWaiterFor(key: LockKey): boolean {
+    const keys = new Set([key].flat())
+    for (const waiter of this.#waiters) {
+      if (typeof waiter.key === 'string' ? keys.has(waiter.key) : waiter.key.some((one) => keys.has(one))) return true
+    }
+    return false
   }
 
   /**

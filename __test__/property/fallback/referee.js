@@ -176,7 +176,8 @@ class Referee {
   // -- The rules
 
   #checkFallbackIsNeeded(call, instance) {
-    if (call.hasLongTtl) return
+    // Servers have been old enough for a TTL for a second if they would grant one that is a second longer.
+    if (call.hasLongTtl && this.#world.mayRefuseTtl(call.ttl + SWITCH_MS)) return
 
     const isInTime = this.#age(instance.quorumSince) <= SWITCH_MS
     this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
