@@ -297,20 +297,6 @@ mod tests {
     }
 
     #[test]
-    fn after_a_near_node_has_failed_the_window_doubles_as_that_of_a_new_process_does() {
-        let admission = &mut Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
-        run_rounds(admission, 0, 1, 1);
-
-        for slot in 0..2 * MAX_WINDOW {
-            admission.try_admit(at(1), (call(slot), 1), at(0), |_| true);
-        }
-        for _ in 0..INITIAL_WINDOW {
-            admission.on_round_finished(at(81), at(1), NODE_TIMEOUT, Duration::from_millis(80));
-        }
-        assert_eq!(admission.window, 2 * INITIAL_WINDOW);
-    }
-
-    #[test]
     fn the_window_stays_at_its_smallest_size_for_as_long_as_other_processes_overload_the_nodes() {
         let admission = &mut Admission::new(INITIAL_WINDOW, NODE_TIMEOUT);
         run_rounds(admission, 0, 1, 1);

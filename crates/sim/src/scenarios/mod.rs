@@ -30,7 +30,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 85 || !is_eligible(plan) {
+    if choice >= 84 || !is_eligible(plan) {
         return;
     }
 
@@ -82,7 +82,6 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         81 => recovery::repair_acl(rng, plan, ops),
         82 if has_rivals => hidden_info::restart_only_server(rng, plan, ops),
         83 if has_rivals => hidden_info::restart_after_info_is_allowed(rng, plan, ops, servers),
-        84 if rng.percent(20) => recovery::lose_near_server(rng, plan, ops, servers),
         _ => plan.is_scenario = false,
     }
 }

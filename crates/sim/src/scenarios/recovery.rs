@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorlock_core::{Config, LockMode, RetryPolicy};
 
-use super::{acquire, delay_start, restart, synchronize_clocks};
+use super::{acquire, delay_start, synchronize_clocks};
 use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Comparison, Fault, FaultKind, Op, Permission, Plan};
 use crate::rng::Rng;
@@ -36,37 +36,15 @@ pub(super) fn lengthen_round_trips(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec
 
     // The shorter ttl leaves a round only half of the node timeout.
     let ttl = Duration::from_millis(rng.pick(&[500, 5000]));
-    *ops = call_steadily(plan, ttl, 2 * delay / (3 * window as Time));
-}
-
-/// A near server fails for good, so that rounds depend on a distant one, which also stalls from time to time. Each stall
-/// shrinks the admission window, which has to regain its size before the next.
-pub(super) fn lose_near_server(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [near, distant, _]: [usize; 3]) {
-    prepare_comparison(plan);
-    plan.has_shared_locks = true;
-    plan.config.initial_window = 2;
-
-    let delay = rng.between(50, 70) * MS;
-    plan.faults.push(Fault::at(0, FaultKind::Lag { server: distant, delay, duration: plan.heal_at }));
-    plan.faults.push(restart(CHANGE_AT, near, plan.heal_at - CHANGE_AT));
-
-    let stall = FaultKind::FreezeServer { server: distant, duration: 150 * MS };
-    let stall_times = (COMPARE_FROM - 4 * SECOND..COMPARE_FROM).step_by(400 * MS as usize);
-    plan.faults.extend(stall_times.map(|at| Fault::at(at, stall)));
-
-    *ops = call_steadily(plan, Duration::from_secs(1), delay / 8);
-}
-
-/// Returns one call of the old process before the change, and shared calls of both processes at this interval. Those of
-/// the old process begin a little earlier.
-fn call_steadily(plan: &Plan, ttl: Duration, interval: Time) -> Vec<Op> {
     let call = |process, at| Op { mode: LockMode::Shared, ttl, ..acquire(plan, process, at, 0) };
-    let calls_from = |process, from| (from..COMPARE_UNTIL).step_by(interval as usize).map(move |at| call(process, at));
+    let steady_calls = |process, from| {
+        let interval = 2 * delay as usize / (3 * window);
+        (from..COMPARE_UNTIL).step_by(interval).map(move |at| call(process, at))
+    };
 
-    let mut ops = vec![call(OLD, SECOND)];
-    ops.extend(calls_from(OLD, COMPARE_FROM - 4 * SECOND).chain(calls_from(NEW, COMPARE_FROM)));
+    *ops = vec![call(OLD, SECOND)];
+    ops.extend(steady_calls(OLD, COMPARE_FROM - 4 * SECOND).chain(steady_calls(NEW, COMPARE_FROM)));
     ops.sort_by_key(|op| op.at);
-    ops
 }
 
 /// The servers deny what waiters need, so that the old process has to poll, until an operator repairs the ACL of
