@@ -240,7 +240,8 @@ impl Simulation {
 
         // Any process has one of about two seconds when a server begins to hide its `run_id`, or first shows it.
         let hides_info = |fault: &&Fault| matches!(fault.kind, FaultKind::Deny { permission: Permission::Info, .. });
-        let denial_count = self.plan.faults.iter().filter(hides_info).count() as u32;
+        let is_guarded = config.restart_guard != RestartGuard::Off;
+        let denial_count = if is_guarded { self.plan.faults.iter().filter(hides_info).count() as u32 } else { 0 };
         let reclaim_period = reclaim_period + Duration::from_millis(2100) * denial_count;
 
         // Such a call also tries the other permits of a semaphore that seem free, with a round and a scan each time.
