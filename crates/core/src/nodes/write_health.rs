@@ -15,19 +15,30 @@ pub(crate) struct WriteHealth {
     refusal: Option<NodeError>,
     probes: Probes,
     /// The best result so far in the round of probes whose replies are arriving. A round has a probe for each key prefix.
-    round: ProbeResult,
+    round: Option<ProbeResult>,
 }
 
 /// What a probe, or a whole round of them, has shown.
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) enum ProbeResult {
-    /// The probe has failed with its connection, or has found its key taken.
-    #[default]
-    Unknown,
     /// The ACL denies the probe's key, so it shows nothing about other keys.
     Denied,
     Failed(NodeError),
+    /// The probe has failed with its connection, or has met that of another process.
+    Unknown,
     Granted,
+}
+
+impl ProbeResult {
+    /// The result with the highest rank stands for the whole round, so one prefix that may work prevents a refusal.
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Denied => 0,
+            Self::Failed(_) => 1,
+            Self::Unknown => 2,
+            Self::Granted => 3,
+        }
+    }
 }
 
 /// What the latest rounds of probes have shown.
@@ -60,7 +71,7 @@ impl WriteHealth {
 
     /// A refusal outlasts its connection, until a lock or a probe shows that it has ended.
     pub(crate) fn on_connected(&mut self) {
-        self.round = ProbeResult::Unknown;
+        self.round = None;
         if let Probes::Failing(count) = &mut self.probes {
             *count = 0;
         }
@@ -82,17 +93,12 @@ impl WriteHealth {
         }
     }
 
-    /// A round passes if any of its probes does, and counts as denied only if none has shown more.
     pub(crate) fn on_probe_result(&mut self, result: ProbeResult) {
-        use ProbeResult::{Denied, Failed, Granted, Unknown};
-
-        if matches!((&self.round, &result), (Unknown, _) | (Denied, Failed(_)) | (_, Granted)) {
-            self.round = result;
-        }
+        self.round = self.round.take().into_iter().chain([result]).max_by_key(ProbeResult::rank);
     }
 
     pub(crate) fn on_probe_round_finished(&mut self) {
-        match core::mem::take(&mut self.round) {
+        match self.round.take().unwrap_or(ProbeResult::Unknown) {
             ProbeResult::Unknown => {}
             ProbeResult::Denied => {
                 // A refusal that only probes have shown must not outlive them, because nothing else might end it.

@@ -318,9 +318,9 @@ fn an_error_for_one_lock_costs_one_probe_and_changes_no_state() {
 }
 
 #[test]
-fn with_several_key_prefixes_a_node_is_refusing_if_it_fails_a_probe_and_grants_none() {
-    use NodeErrorKind::{KeyDenied, Oom, Protocol};
-    let errors = [None, Some(KeyDenied), Some(Oom), Some(Protocol)];
+fn with_several_key_prefixes_a_node_is_refusing_if_it_fails_a_probe_and_no_other_may_work() {
+    use NodeErrorKind::{Connect, KeyDenied, Oom, Protocol};
+    let errors = [None, Some(Connect), Some(KeyDenied), Some(Oom), Some(Protocol)];
 
     for replies in errors.into_iter().flat_map(|first| errors.map(|second| [first, second])) {
         let mut fixture = Fixture::new(1);
@@ -340,7 +340,8 @@ fn with_several_key_prefixes_a_node_is_refusing_if_it_fails_a_probe_and_grants_n
             }
         }
 
-        let is_refusing = !replies.contains(&None) && replies != [Some(KeyDenied); 2];
+        let may_work = replies.contains(&None) || replies.contains(&Some(Connect));
+        let is_refusing = !may_work && replies != [Some(KeyDenied); 2];
         let changes = [fixture.next_node_change(), fixture.next_node_change()];
         assert_eq!(changes, [is_refusing.then_some((0, NodeState::Refusing)), None], "{replies:?}");
     }
