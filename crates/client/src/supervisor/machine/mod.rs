@@ -3,8 +3,8 @@
 //! A connection can fail in four ways:
 //!
 //! - **It is closed.** Servers and load balancers close idle connections, so this need not mean that the node is down.
-//!   The supervisor buffers the requests in flight, except for acquires, and reconnects at once. If it thereby
-//!   reaches the same server, the requests are sent again.
+//!   The supervisor buffers the requests in flight, except for acquires, and reconnects at once. If it knows the
+//!   server's `run_id` and finds no other, the requests are sent again.
 //! - **It hangs:** a request gets no reply within `node_timeout`. The node is reported as down, but the connection
 //!   stays open, because the server may only be slow. It is also possible that a NAT has dropped the connection. To
 //!   tell the two apart, the supervisor opens a second connection, much like a hedged request (Dean and Barroso, "The
@@ -63,7 +63,7 @@ enum State<C> {
     /// A connection is installed, although it may hang.
     Connected(Link<C>),
     /// The connection to `server` was closed with `error`, and requests are buffered. The node is only reported as down
-    /// if the race does not reach the same server by the deadline.
+    /// if the race finds another server, or none by the deadline.
     Resuming { server: ServerIdentity, error: NodeError, race: Race, deadline: Instant },
 }
 
