@@ -195,12 +195,14 @@ export class CircuitBreaker {
   }
 
   #watchDetour(ttl: number, detour: Route): void {
-    if (this.#partition.isTooYoungFor(ttl)) {
-      this.#clock.after(TIMING.recheckInterval, () => this.#watchDetour(ttl, detour), { unref: true })
-    } else {
+    const recheck = () => {
+      const canReturn = this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl) && !this.#primary.isDraining
+      if (!canReturn && !detour.isEmpty) return this.#watchDetour(ttl, detour)
+
       this.#detours.delete(ttl)
       this.#end(detour)
     }
+    this.#clock.after(TIMING.recheckInterval, recheck, { unref: true })
   }
 
   #end(route: Route): void {

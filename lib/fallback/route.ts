@@ -21,9 +21,15 @@ export class Route {
   readonly #controller = new AbortController()
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
+  /** How many waiters each key has. Null until somebody asks, so that calls pay for it only during an outage. */
+  #counts: Map<string, number> | null = null
 
   constructor(outage: QuorumUnavailableError | null) {
     this.outage = outage
+  }
+
+  get isEmpty(): boolean {
+    return this.#waiters.size === 0
   }
 
   /** Settles as `ask` does, or resolves with null if the route ends first. `ask` must obey the signal of its request. */
@@ -33,18 +39,18 @@ export class Route {
 
     return new Promise((resolve, reject) => {
       const onGrant = (lease: Lease) => {
-        this.#waiters.delete(waiter)
+        this.#remove(waiter)
         resolve(lease)
       }
       // A call that has only been withdrawn stays pending, until `end` moves it together with the others.
       const onError = (error: unknown) => {
-        this.#waiters.delete(waiter)
+        this.#remove(waiter)
         if (!ended.aborted || error !== ended.reason) reject(error)
       }
 
       const attempt = ask({ ...request, signal }).then(onGrant, onError)
       const waiter = { key: request.key, attempt, move: () => resolve(null) }
-      this.#waiters.add(waiter)
+      this.#add(waiter)
 
       // `ask` may run a user's listener, whose own call can end this route.
       if (ended.aborted) attempt.then(waiter.move)
@@ -52,11 +58,11 @@ export class Route {
   }
 
   hasWaiterFor(key: LockKey): boolean {
-    const keys = new Set([key].flat())
-    for (const waiter of this.#waiters) {
-      if (typeof waiter.key === 'string' ? keys.has(waiter.key) : waiter.key.some((one) => keys.has(one))) return true
+    if (this.#counts === null) {
+      this.#counts = new Map()
+      for (const waiter of this.#waiters) this.#count(waiter, 1)
     }
-    return false
+    return [key].flat().some((one) => this.#counts?.has(one))
   }
 
   /**
@@ -69,5 +75,26 @@ export class Route {
 
     await Promise.all([earlierMove, ...waiters.map(({ attempt }) => attempt)])
     for (const waiter of waiters) waiter.move()
+  }
+
+  #add(waiter: Waiter): void {
+    this.#waiters.add(waiter)
+    this.#count(waiter, 1)
+  }
+
+  #remove(waiter: Waiter): void {
+    this.#waiters.delete(waiter)
+    this.#count(waiter, -1)
+    if (this.isEmpty) this.#counts = null
+  }
+
+  #count({ key }: Waiter, change: number): void {
+    if (this.#counts === null) return
+
+    for (const one of [key].flat()) {
+      const count = (this.#counts.get(one) ?? 0) + change
+      if (count === 0) this.#counts.delete(one)
+      else this.#counts.set(one, count)
+    }
   }
 }
