@@ -4,8 +4,9 @@
 // seen. In both cases, they find out from the membership records on the nodes.
 
 const assert = require('node:assert/strict')
+const { readFileSync } = require('node:fs')
 const { describe, test } = require('node:test')
-const { startCluster, waitUntilOnAllNodes } = require('./fault')
+const { startCluster, startServer, waitUntilOnAllNodes } = require('./fault')
 const { startProcess } = require('../integration/cli/command')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { startServersWithUptimes } = require('../helpers/clocked-servers')
@@ -25,8 +26,8 @@ process.removeAllListeners('warning')
 const TRIES = 200
 /**
  * Each row has a change, the node list before and after it, and optionally the old quorum.
- * docs/operations/maintenance.md recommends these steps, provided that no server fails meanwhile. The processes use a
- * generous timeout, so that a slow server does not count as failed.
+ * Most of these steps break the rule of docs/operations/maintenance.md, and only the records save them, provided that no
+ * server fails meanwhile. The processes use a generous timeout, so that a slow server does not count as failed.
  */
 const CHANGES = [
   ['grows from one node to three', [0], [0, 1, 2]],
@@ -47,14 +48,63 @@ async function startOneShardCluster(t) {
   t.after(() => server.stop())
   await server.command('CLUSTER', 'ADDSLOTS', ...Array(16_384).keys())
   await waitFor(async () => (await server.command('CLUSTER', 'INFO')).includes('cluster_state:ok'))
-  return server.url
+  return server
 }
+
+/** The table in the guide: the name of each change, and the lists that it goes through. */
+function readProcedures() {
+  const page = readFileSync(require.resolve('../../docs/operations/maintenance.md'), 'utf8')
+  const parseList = (cell) => ({
+    names: /\[(.*)\]/.exec(cell)[1].split(', '),
+    quorum: Number(/quorum: (\d+)/.exec(cell)?.[1]) || undefined,
+  })
+
+  const rows = [...page.matchAll(/^\| ([^|]+) \| (`\[.*) \|$/gm)]
+  assert.notEqual(rows.length, 0)
+  return rows.map(([, change, cells]) => ({ change, lists: cells.split(' | ').map(parseList) }))
+}
+
+describe('the steps in the guide, on servers that hide INFO', SIDE_BY_SIDE, () => {
+  for (const { change, lists } of readProcedures()) {
+    test(`${change}: a lock that only a quorum of one list has excludes the next list, and the other way round`, async (t) => {
+      const names = [...new Set(lists.flatMap((list) => list.names))]
+      const servers = await Promise.all(
+        names.map((name) => (name === 'cluster' ? startOneShardCluster(t) : startServer(t))),
+      )
+      await Promise.all(servers.map((server) => server.command('ACL', 'SETUSER', 'default', '-info')))
+
+      const connect = async (list) => {
+        const own = list.names.map((name) => servers[names.indexOf(name)])
+        return { own, redlock: await connectAllNodes(t, getUrls(own), { keyPrefix, quorum: list.quorum }) }
+      }
+      const [before, during, after] = await Promise.all(lists.map(connect))
+
+      await assertExcludes(before, during)
+      await assertExcludes(during, before)
+      await assertExcludes(during, after)
+      await assertExcludes(after, during)
+    })
+  }
+
+  async function assertExcludes(holder, rival) {
+    const key = uniqueKey()
+    await holder.redlock.acquire(key, 60_000)
+    for (const server of holder.own) await waitFor(() => server.command('EXISTS', keyPrefix + key))
+
+    // The lock loses as many of the rival's servers as it can spare.
+    const shared = holder.own.filter((server) => rival.own.includes(server))
+    const spareCount = holder.own.length - holder.redlock.stats().quorum
+    for (const server of shared.slice(0, spareCount)) await server.command('DEL', keyPrefix + key)
+
+    assert.equal(await rival.redlock.tryAcquire(key, 60_000), null)
+  }
+})
 
 describe('a rolling deployment changes the nodes', SIDE_BY_SIDE, () => {
   for (const [what, before, after, quorum] of CHANGES) {
     test(`old and new processes never hold the same lock when a deployment ${what}`, async (t) => {
       const { urls } = await startCluster(t, 4)
-      if (before.includes('cluster')) urls.cluster = await startOneShardCluster(t)
+      if (before.includes('cluster')) urls.cluster = (await startOneShardCluster(t)).url
       const [old, now] = [before, after].map((list) => list.map((node) => urls[node]))
       const first = await connectRedlock(t, old, { keyPrefix, quorum })
       let holders = 0

@@ -8,6 +8,7 @@ mod acquire;
 mod backfill;
 mod backoff;
 mod blocked;
+mod changing_nodes;
 mod connections;
 mod extend;
 mod failover;
