@@ -175,7 +175,8 @@ function createWrapper(
  *
  * The wrapper gets a copy of the method's own metadata, and inherits whatever the method inherits, since Nest finds that
  * too. It also replaces `prototype[property]` at once. The compiler would do so only after the last decorator, and some
- * decorators write there rather than to the descriptor.
+ * decorators write there rather than to the descriptor, or register what they find there as a handler. If a decorator below
+ * ours has wrapped the method, that is still the bare one, which would run without the lock.
  */
 function replaceMethod(prototype: object, property: string | symbol, descriptor: PropertyDescriptor, wrapper: Method) {
   const method: Method = descriptor.value
@@ -183,7 +184,7 @@ function replaceMethod(prototype: object, property: string | symbol, descriptor:
   Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method))
 
   descriptor.value = wrapper
-  if (Object.getOwnPropertyDescriptor(prototype, property)?.value === method) {
+  if (typeof Object.getOwnPropertyDescriptor(prototype, property)?.value === 'function') {
     Object.defineProperty(prototype, property, { value: wrapper })
   }
 }

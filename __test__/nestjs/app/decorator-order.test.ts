@@ -1,5 +1,8 @@
 // Our decorators hide nothing from Nest or from other libraries. The tests generate every short stack of other decorators, put
 // ours into each position, and compare the result with that of the same stack without ours.
+//
+// In one arrangement, ours shows more. It puts its wrapper at `target[key]`, so that no decorator above it finds an unlocked
+// method there. What such a decorator stores there is then seen, although a wrapper below ours would have hidden it.
 
 import { strict as assert } from 'node:assert'
 import { test } from 'node:test'
@@ -22,7 +25,7 @@ import {
 import { NestFactory, Reflector } from '@nestjs/core'
 import { currentLock, RedlockModule, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { DistributedCron } from 'quorlock/nestjs/schedule'
-import { memory, moduleOf } from './support.js'
+import { memory, moduleOf, start } from './support.js'
 
 type Method = (...args: unknown[]) => unknown
 type Decorator = (target: object, property: string, descriptor: PropertyDescriptor) => unknown
@@ -94,6 +97,25 @@ function createMetadata(tag: string): Decorator {
   return applyDecorators(Post(':id'), SetMetadata('role', tag), UseGuards(guard), UsePipes(pipe), UseFilters(filter))
 }
 
+interface Reply {
+  status: number
+  guards: string | null
+  body: string
+}
+
+/**
+ * Each guard and pipe that has run for `expected` has run too, and a filter that was there still is. So is a role, unless
+ * the user has it deleted, which the other wrapper may have kept from working.
+ */
+function assertHasAll(actual: Reply, expected: Reply, order: string): void {
+  const listTraces = ({ guards, body }: Reply): string[] =>
+    `${guards} ${body}`.match(/#\d saw|the role #|pipe #\d|"filter"/g) ?? []
+
+  const isDeleted = (trace: string) => trace === 'the role #' && order.endsWith('deletes the role')
+  const missing = listTraces(expected).filter((trace) => !listTraces(actual).includes(trace) && !isDeleted(trace))
+  assert.deepEqual({ order, missing }, { order, missing: [] })
+}
+
 const ours = [
   { name: '@WithLock', maxLength: 3, locks: true, create: (key: string) => WithLock(key) },
   { name: '@TryWithLock', maxLength: 2, locks: true, create: (key: string) => TryWithLock(key) },
@@ -139,7 +161,7 @@ for (const { name, maxLength, locks, create } of ours) {
     await app.listen(0, '127.0.0.1')
     const url = await app.getUrl()
 
-    async function request(path: string) {
+    async function request(path: string): Promise<Reply> {
       const response = await fetch(`${url}/${path}/7`, { method: 'POST' })
       const body = (await response.text()).replace(path, '')
       return { status: response.status, guards: response.headers.get('Guards'), body }
@@ -152,11 +174,47 @@ for (const { name, maxLength, locks, create } of ours) {
 
       for (const [position, path] of variants.entries()) {
         const order = insert(stack, position, name).join(', then ')
-        assert.deepEqual({ order, ...(await request(path)) }, { order, ...expected })
-        assert.equal(lockedPaths.has(path), locks && expected.status !== 404, order)
+        const actual = await request(path)
+
+        const isOverWrapper = stack.slice(0, position).some((other) => other.startsWith('wraps'))
+        const mayShowMore = locks && isOverWrapper && stack.includes('stores on target[key]', position)
+        if (mayShowMore) assertHasAll(actual, expected, order)
+        else assert.deepEqual({ order, ...actual }, { order, ...expected })
+        assert.equal(lockedPaths.has(path), locks && actual.status !== 404, order)
       }
     }
     assert.ok(guardedCount > stacks.length / 3, `only ${guardedCount} of ${stacks.length} stacks have a guard`)
+  })
+}
+
+for (const { name, create } of ours.filter(({ locks }) => locks)) {
+  test(`a decorator that registers a handler gets the locked method from any place above ${name}`, async (t) => {
+    const handlers: { order: string; handler: Method; provider: Type }[] = []
+
+    for (const stack of listStacks(3)) {
+      for (let position = 0; position <= stack.length; position += 1) {
+        class Generated {
+          async handle() {
+            return currentLock()?.key
+          }
+        }
+        const order = insert(stack, position, name).join(', then ')
+        const register: Decorator = (target, property, descriptor) => {
+          for (const handler of [Reflect.get(target, property), descriptor.value]) {
+            handlers.push({ order, handler, provider: Generated })
+          }
+        }
+
+        const decorators = stack.map((other) => others[other](SetMetadata('role', 'admin')))
+        const above = [create('lock:book') as Decorator, ...decorators.slice(position)]
+        decorate(Generated, [...decorators.slice(0, position), ...above.flatMap((decorator) => [decorator, register])])
+      }
+    }
+
+    await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })] })
+    for (const { order, handler, provider } of handlers) {
+      assert.equal(await handler.call(new provider()), 'lock:book', order)
+    }
   })
 }
 
