@@ -16,7 +16,7 @@ const CRON_OPTIONS_METADATA = 'SCHEDULE_CRON_OPTIONS'
 
 const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
-/** Throws if Nest would leave out a job. Without RedlockModule, the first tick has to check that. */
+/** Throws if Nest would leave out a job, or run it on every process. Without RedlockModule, the first tick has to check that. */
 export function validateJobs(container: ModulesContainer): void {
   if (containersWithValidJobs.has(container)) return
 
@@ -24,12 +24,17 @@ export function validateJobs(container: ModulesContainer): void {
   const providers = [...new Map(listProviders(container).map((it) => [it.instance ?? it, it])).values()]
 
   for (const provider of providers) {
-    for (const { decorator, where, name } of getJobs(provider)) {
+    for (const { decorator, where, name, property } of getJobs(provider)) {
       if (!provider.isDependencyTreeStatic()) {
         const hint = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
         throw new Error(
           `${decorator} on ${where}: Nest runs no job of a class that needs a request-scoped provider. ${hint}`,
         )
+      }
+
+      if (getCronOptions(getPrototype(provider) as object, property) !== undefined) {
+        const hint = 'Remove @Cron, or use two methods if you want both schedules'
+        throw new Error(`${decorator} on ${where}: the method also has @Cron, which runs it on every instance. ${hint}`)
       }
 
       const namesakes = providers.flatMap((other) => findCronMethods(other, name))
@@ -56,8 +61,12 @@ function findCronMethods(provider: InstanceWrapper, name: string): string[] {
 
   return new MetadataScanner()
     .getAllMethodNames(prototype)
-    .filter((method) => Reflect.getMetadata(CRON_OPTIONS_METADATA, Reflect.get(prototype, method))?.name === name)
+    .filter((method) => getCronOptions(prototype, method)?.name === name)
     .map((method) => describe(method.replace(TICK_SUFFIX, '')))
+}
+
+function getCronOptions(prototype: object, method: string | symbol): { name?: string } | undefined {
+  return Reflect.getMetadata(CRON_OPTIONS_METADATA, Reflect.get(prototype, method))
 }
 
 /** Makes the shutdown wait for a tick, until the returned function is called. */

@@ -344,6 +344,33 @@ test('an application refuses to start if a job is request-scoped, lacks its Redl
   await assert.rejects(initWith(t, Hourly), /ttl of Hourly\.send must be .* 60000 \(maxTtl\)/)
 })
 
+test('an application refuses to start if a job has kept its @Cron, wherever that stands', async (t) => {
+  class Above {
+    @Cron(DAILY)
+    @DistributedCron(DAILY, { name: 'report' })
+    run() {}
+  }
+  class BelowLock {
+    @DistributedCron(DAILY, { name: 'report' })
+    @WithLock('lock:report')
+    @Cron(DAILY, { name: 'report' })
+    async run() {}
+  }
+  for (const provider of [Above, BelowLock]) {
+    await assert.rejects(initWith(t, provider), /\.run: the method also has @Cron, .* Remove @Cron, or use two methods/)
+  }
+
+  class Plain {
+    @Cron(DAILY)
+    run() {}
+  }
+  class Replacing extends Plain {
+    @DistributedCron(DAILY, { name: 'report' })
+    override run() {}
+  }
+  await initWith(t, Plain, Replacing)
+})
+
 test('an application refuses to start if two jobs have one name, even by inheritance, from factories or with @Cron', async (t) => {
   class Copied {
     @DistributedCron(DAILY, { name: 'report' })
