@@ -3,9 +3,11 @@
 
 import { MetadataScanner, type ModulesContainer } from '@nestjs/core'
 import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
-import { withTimeout } from '../runtime/clock'
+import { callListener } from '../events/emitter'
+import { systemClock, withTimeout } from '../runtime/clock'
 import type { Job } from './declarations'
 import { getDeclarations, getPrototype, hasRandomName, listProviders } from './discovery'
+import type { WriteLog } from './logger'
 import { getApplicationState } from './shared-state'
 
 /** Follows the name of a job's method in the name of the method that the scheduler calls. */
@@ -13,6 +15,9 @@ export const TICK_SUFFIX = ' (tick)'
 
 /** Where `@Cron` stores its options. Before version 12, the scheduler silently drops one of two jobs with one name. */
 const CRON_OPTIONS_METADATA = 'SCHEDULE_CRON_OPTIONS'
+
+/** A shutdown that has waited this long for a job says so, because it may be killed before it can log anything else. */
+const SLOW_SHUTDOWN_MS = 1000
 
 const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
@@ -70,14 +75,14 @@ function getCronOptions(prototype: object, method: string | symbol): { name?: st
 }
 
 /** Makes the shutdown wait for a tick, until the returned function is called. */
-export function trackTick(container: ModulesContainer, { redlockName }: Job): () => void {
+export function trackTick(container: ModulesContainer, { redlockName, where }: Job): () => void {
   const { runningTicks } = getApplicationState(container)
   let end = () => {}
   const ended = new Promise<void>((resolve) => {
     end = resolve
   })
 
-  const tick = { redlockName, ended }
+  const tick = { redlockName, where, ended }
   runningTicks.add(tick)
   return () => {
     runningTicks.delete(tick)
@@ -89,7 +94,25 @@ export function trackTick(container: ModulesContainer, { redlockName }: Job): ()
  * The other processes skip a tick that this one has claimed, so it should end while it can still take further locks and
  * use the application's connections.
  */
-export async function waitForTicks(container: ModulesContainer, name: string, timeoutMs: number): Promise<void> {
-  const ticks = [...getApplicationState(container).runningTicks].filter(({ redlockName }) => redlockName === name)
-  if (ticks.length > 0) await withTimeout(timeoutMs, Promise.all(ticks.map(({ ended }) => ended)), 'ticks did not end')
+export async function waitForTicks(
+  container: ModulesContainer,
+  name: string,
+  timeoutMs: number,
+  warn: WriteLog,
+): Promise<void> {
+  const { runningTicks } = getApplicationState(container)
+  const listTicks = () => [...runningTicks].filter(({ redlockName }) => redlockName === name)
+  if (listTicks().length === 0) return
+
+  const cancelWarning = systemClock.after(SLOW_SHUTDOWN_MS, () => {
+    const jobs = [...new Set(listTicks().map(({ where }) => where))].join(' and ')
+    callListener('logger', () =>
+      warn(`the shutdown waits for ${jobs} to end, for up to ${timeoutMs} ms (shutdownTimeout)`),
+    )
+  })
+  try {
+    await withTimeout(timeoutMs, Promise.all(listTicks().map(({ ended }) => ended)), 'ticks did not end')
+  } finally {
+    cancelWarning()
+  }
 }

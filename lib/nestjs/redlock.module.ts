@@ -299,7 +299,8 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
 
     // A job may be waiting for a manual clock, which nobody advances any more.
     const jobTimeoutMs = control?.hasManualClock ? 0 : this.#shutdownTimeoutMs
-    await Promise.allSettled([termsEnded, waitForTicks(this.#container, this.#name, jobTimeoutMs)])
+    const ticksEnded = waitForTicks(this.#container, this.#name, jobTimeoutMs, this.#log.warn)
+    await Promise.allSettled([termsEnded, ticksEnded])
   }
 
   async onApplicationShutdown(): Promise<void> {

@@ -274,6 +274,41 @@ test('a job that outlasts shutdownTimeout keeps its lock during the other hooks,
   assert.deepEqual([heldDuringHook, report.lock?.signal.reason.reason], [[true], 'closed'])
 })
 
+test('a shutdown that has waited a second for a job names it in one line of the log', async (t) => {
+  const ends = { quick: createDeferred(), slow: createDeferred() }
+  let runningCount = 0
+  class Reports {
+    @DistributedCron(new Date(), { name: 'quick', disabled: true })
+    quick() {
+      runningCount += 1
+      return ends.quick.promise
+    }
+
+    @DistributedCron(new Date(), { name: 'slow', disabled: true })
+    slow() {
+      runningCount += 1
+      return ends.slow.promise
+    }
+  }
+  const logger = new Recorder()
+  const locks = RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 60_000, logger })
+  const app = await start(t, { imports: [ScheduleModule.forRoot(), locks], providers: [Reports] })
+  const listLines = () => logger.lines.filter((line) => line.includes('shutdown'))
+
+  for (const job of app.get(SchedulerRegistry).getCronJobs().values()) job.fireOnTick()
+  await waitFor(() => runningCount === 2)
+  ends.quick.resolve()
+  await waitFor(() => app.get(RedlockService).stats().held === 1)
+
+  const closed = app.close()
+  await waitFor(() => listLines().length > 0)
+  ends.slow.resolve()
+  await closed
+  assert.deepEqual(listLines(), [
+    'warn [Redlock] the shutdown waits for Reports.slow to end, for up to 60000 ms (shutdownTimeout)',
+  ])
+})
+
 test('a tick that waits for Redis logs no error at shutdown, but does if only the Redlock is closed', async (t) => {
   const nodes = `redis://127.0.0.1:${await freePort()}`
   const { addReplica } = createReplicas(t, { nodes, wait: 60_000, shutdownTimeout: 0 })
