@@ -1,8 +1,9 @@
 // The SQL side of a lock in Postgres: a transaction that holds advisory locks on one connection of the user's pool.
-// provider.ts begins it, and lease.ts ends it.
+// source.ts begins it, and lease.ts ends it.
 
 import type { Duplex } from 'node:stream'
 import type { DatabaseError, Pool, PoolClient, QueryResult } from 'pg'
+import { TIMING } from '../options/options'
 import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
@@ -46,7 +47,6 @@ type SocketWithHandle = Duplex & { _handle?: { fd?: number } | null }
  * Makes Postgres end the transaction if this process sends nothing for a minute. Sending it again restarts that time.
  */
 const KEEP_ALIVE_SQL = 'SET LOCAL idle_in_transaction_session_timeout = 60000'
-const KEEP_ALIVE_INTERVAL_MS = 5000
 
 /** The SQLSTATE of a statement that has exceeded its `lock_timeout`. */
 const LOCK_NOT_AVAILABLE = '55P03'
@@ -163,7 +163,7 @@ export class Transaction {
   /** The periodic statement also detects a dead connection, of which there may be no other sign after a failover. */
   #scheduleKeepAlive(): void {
     const sendKeepAlive = () => this.keepAlive().then(() => this.#scheduleKeepAlive(), noop)
-    this.#cancelKeepAlive = systemClock.after(KEEP_ALIVE_INTERVAL_MS, sendKeepAlive, { unref: true })
+    this.#cancelKeepAlive = systemClock.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
   /** Resolves to null if the wait times out. An abort destroys the connection, which ends the statement. */

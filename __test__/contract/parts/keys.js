@@ -58,6 +58,40 @@ module.exports = (backend) => {
     assert.equal(lock.isHeld, false)
   })
 
+  test('a lock whose key has vanished does not spoil the releases that are sent together with its own', async (t) => {
+    const redlock = await connectAllNodes(t, backend.nodes)
+    const waitForCount = (keys, expected) =>
+      waitFor(async () => (await backend.all('EXISTS', ...keys)).every((count) => count === expected))
+
+    for (const lostIndex of [0, 1, 2]) {
+      const keys = [uniqueKey(), uniqueKey(), uniqueKey()]
+      const locks = await Promise.all(keys.map((key) => redlock.acquire(key, 60_000)))
+      await waitForCount(keys, 3)
+      await backend.all('DEL', keys[lostIndex])
+
+      const results = await Promise.all(locks.map((lock) => lock.release()))
+      assert.deepEqual(results, ['released', 'released', 'released'].with(lostIndex, 'expired'))
+      await waitForCount(keys, 0)
+    }
+  })
+
+  test('the key and the set of its readers last as long as the longest reader, whichever came first', async (t) => {
+    const redlock = await connectAllNodes(t, backend.nodes)
+
+    for (const ttls of [
+      [20_000, 60_000],
+      [60_000, 20_000],
+    ]) {
+      const key = uniqueKey()
+      const readers = `${key}:quorlock:shared`
+      for (const ttl of ttls) await redlock.acquire(key, ttl, { shared: true })
+      await waitFor(async () => (await backend.all('ZCARD', readers)).every((count) => count === 2))
+
+      const remaining = [...(await backend.all('PTTL', key)), ...(await backend.all('PTTL', readers))]
+      assert.ok(Math.min(...remaining) > 30_000, String(remaining))
+    }
+  })
+
   test('acquiring a lock with fencing reserves 64 fencing tokens and stores the highest on each node for an hour', async (t) => {
     const redlock = await connectAllNodes(t, backend.nodes, FENCED)
     const key = uniqueKey()

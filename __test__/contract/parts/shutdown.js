@@ -2,6 +2,7 @@
 
 // What happens to calls and held locks while an instance shuts down.
 
+const { once } = require('node:events')
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
 const { createRedlock, uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
@@ -43,6 +44,24 @@ module.exports = (backend) => {
     await assertRejectsCalls()
     assert.ok(redlock.stats().nodes.every((node) => node.state === 'closed'))
     assert.deepEqual(redlock.heldLocks(), [])
+  })
+
+  test('close() leaves the key of a lock with holdForTtl taken, even if it has to end that lock during its callback', async (t) => {
+    const [redlock, other] = [createRedlock(t, backend.nodes), createRedlock(t, backend.nodes)]
+    const [kept, freed] = [uniqueKey(), uniqueKey()]
+    const startWork = (key, options) =>
+      new Promise((onStart) => {
+        const work = ({ signal }) => {
+          onStart()
+          return once(signal, 'abort')
+        }
+        redlock.withLock(key, 60_000, work, options)
+      })
+    await Promise.all([startWork(kept, { holdForTtl: true }), startWork(freed)])
+
+    await redlock.close({ timeout: 0 })
+    await other.acquire(freed, 20_000, { wait: 30_000 })
+    assert.equal(await other.tryAcquire(kept, 20_000), null)
   })
 
   test('close() does not wait for a withLock() callback that has already released its lock', async (t) => {

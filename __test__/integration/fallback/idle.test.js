@@ -8,7 +8,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { openPool, openProvider, usePostgres } = require('./postgres')
-const { uniqueKey } = require('../../helpers/quorlock')
+const { overrideTiming, uniqueKey } = require('../../helpers/quorlock')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const pg = usePostgres()
@@ -20,6 +20,21 @@ test('a Postgres lock stays held beyond the idle timeouts and connection lifetim
   await sleep(1500) // longer than all of these limits
   assert.equal(lock.isHeld, true)
   assert.equal(await lock.release(), 'released')
+})
+
+test('a held Postgres lock shows a sign of life again and again, since Postgres ends it after a silent minute', async (t) => {
+  overrideTiming(t, { postgresKeepAlive: 10 })
+  const { provider } = openProvider(t, pg.url)
+  const pool = openPool(t, pg.url)
+
+  await provider.withLock(uniqueKey(), 60_000, async () => {
+    const text = "SELECT query_start::text FROM pg_stat_activity WHERE state = 'idle in transaction'"
+    const times = new Set()
+    await waitFor(async () => {
+      for (const row of (await pool.query(text)).rows) times.add(row.query_start)
+      return times.size >= 5
+    })
+  })
 })
 
 test('a held Postgres lock does not hold back VACUUM, even if the default isolation level is serializable', async (t) => {

@@ -53,6 +53,30 @@ test('a @LeaderElection provider stays leader until shutdown, and hands over onl
   assert.deepEqual([first.calls, second.calls], [['acquired', 'lost'], ['acquired']])
 })
 
+test('at shutdown, the successor waits for the step that onLeadershipAcquired is in', async (t) => {
+  const step = createDeferred()
+  class Stepping extends Relay {
+    override onLeadershipAcquired(lock: Lock) {
+      super.onLeadershipAcquired(lock)
+      return step.promise
+    }
+  }
+  const nodes = memory()
+  const app = await startApp(t, Stepping, nodes)
+  const first = app.get(Stepping)
+  await waitFor(() => first.lock)
+  const second = (await startApp(t, Relay, nodes)).get(Relay)
+
+  const closed = app.close()
+  await waitFor(() => first.calls.includes('lost'))
+  await sleep(50)
+  assert.deepEqual([first.lock?.isHeld, second.calls], [true, []])
+
+  step.resolve()
+  await closed
+  await waitFor(() => second.lock)
+})
+
 test('shutdown does not hang when onLeadershipAcquired keeps running until onLeadershipLost is called', async (t) => {
   const stopped = createDeferred()
   @Injectable()

@@ -1,6 +1,7 @@
 // @WithLock: its keys, options and errors; and other decorators above and below it.
 
 import { strict as assert } from 'node:assert'
+import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { test } from 'node:test'
 import {
@@ -18,7 +19,7 @@ import { LockContendedError } from 'quorlock'
 import { currentLock, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { TestRedlock } from 'quorlock/testing'
 import { of } from 'rxjs'
-import { createDeferred, failureOf, memory, moduleOf, Recorder, start, waitFor } from './support.js'
+import { createDeferred, failureOf, memory, moduleOf, Recorder, required, start, waitFor } from './support.js'
 
 const failure = new Error('mine')
 
@@ -398,3 +399,53 @@ test('@WithLock without a ttl uses the defaultTtl of the module, even if that co
     assert.equal(await app.get(Configured).ttl(), 12_345)
   }
 })
+
+for (const [name, Locked, method] of [
+  ['@WithLock', WithLock, 'withLock'],
+  ['@TryWithLock', TryWithLock, 'tryWithLock'],
+] as const) {
+  test(`each call option of ${name} reaches the call, beside every other`, async (t) => {
+    const { signal } = new AbortController()
+    const values: Record<string, unknown> = {
+      wait: 1234,
+      retryCount: 3,
+      retryDelay: 77,
+      signal,
+      renew: true,
+      maxHold: 12_345,
+      limit: 2,
+      shared: true,
+      throwIfLost: true,
+      holdForTtl: true,
+      deferRelease: () => {},
+    }
+    const decorate = Locked as (key: string, options: object) => MethodDecorator
+    const { allowedOptions } = required(join(required.resolve('quorlock'), '../dist/options/options.js'))
+    assert.deepEqual([...Object.keys(values), 'ticket'], allowedOptions('withLock'), 'this test must know all options')
+
+    const mock = { [method]: (_key: string, ttl: number, _fn: unknown, options: object) => ({ ttl, options }) }
+    const redlock = new TestRedlock()
+    t.after(() => redlock.close({ timeout: 0 }))
+
+    for (const pair of Object.keys(values).flatMap((one) => Object.keys(values).map((other) => [one, other]))) {
+      const options = Object.fromEntries(pair.map((option) => [option, values[option]]))
+      const declare = () => {
+        class Orders {
+          @decorate('lock:a', { ttl: 4321, ...options, ...(options.signal ? { signal: () => signal } : {}) })
+          async place() {}
+        }
+        return Orders
+      }
+
+      const isValid = await redlock.withLock(String(pair), 4321, () => true, options).catch(() => false)
+      if (!isValid) {
+        assert.throws(declare, String(pair))
+        continue
+      }
+
+      const Orders = declare()
+      const app = await start(t, { providers: [Orders, { provide: RedlockService, useValue: mock }] })
+      assert.deepEqual(await app.get(Orders).place(), { ttl: 4321, options })
+    }
+  })
+}

@@ -1,6 +1,6 @@
 'use strict'
 
-// The `deferRelease` option of withLock(), when it never calls `release` or when it fails.
+// The `deferRelease` option of withLock(), when it calls `release` early or never, or when it fails.
 
 const assert = require('node:assert/strict')
 const { once } = require('node:events')
@@ -8,6 +8,21 @@ const { test } = require('node:test')
 const { open, outcome } = require('./helpers')
 
 const never = () => {}
+
+test('if `deferRelease` releases early, the lock is still held until the callback has ended', async (t) => {
+  const redlock = open(t)
+  let finish
+  const work = () => new Promise((resolve) => (finish = resolve))
+  const call = redlock.withLock('key', 1000, work, { deferRelease: (release) => release() })
+
+  await redlock.advance(2500)
+  assert.equal(await redlock.isLocked('key'), true)
+
+  finish()
+  await call
+  await redlock.settled()
+  assert.equal(await redlock.isLocked('key'), false)
+})
 
 test('if `deferRelease` never releases, the lock is lost after `maxHold`, and close() returns without waiting', async (t) => {
   const redlock = open(t)
