@@ -14,6 +14,7 @@ const { Module } = require('@nestjs/common')
 const { NestFactory } = require('@nestjs/core')
 const { ScheduleModule, SchedulerRegistry } = require('@nestjs/schedule')
 const { TerminusModule } = require('@nestjs/terminus')
+const { describeInterface } = require('./interface')
 const { root, temporaryFolder } = require('../e2e/package/packed')
 const { uniqueKey } = require('../helpers/quorlock')
 const { sleep, waitFor } = require('../../testbed/wait')
@@ -136,18 +137,30 @@ function listRoles(library) {
   })
 }
 
-for (const packages of [[], ['@nestjs/schedule'], ['@nestjs/terminus'], ['@nestjs/common', '@nestjs/core']]) {
+const isHealthIndicator = (feature) => feature === 'RedlockHealthIndicator'
+
+/** The other packages of which the library has a copy, and when that keeps the application from starting. */
+const LIBRARIES = [
+  { packages: [], fails: () => false },
+  { packages: ['@nestjs/schedule'], fails: () => false },
+  { packages: ['@nestjs/terminus'], fails: (feature, { user }) => user !== require && isHealthIndicator(feature) },
+  {
+    packages: ['@nestjs/common', '@nestjs/core'],
+    fails: (feature, { registrar }) => registrar !== require || isHealthIndicator(feature),
+  },
+]
+
+for (const { packages, fails } of LIBRARIES) {
   const copies = ['quorlock', ...packages].join(' and ')
-  const promise = packages.length === 0 ? 'works' : 'works, or the start fails and names a second copy'
 
   for (const [arrangement, roles] of listRoles(installLibrary(packages))) {
     for (const feature of Object.keys(features)) {
-      test(`with two copies of ${copies}, ${feature} ${arrangement} ${promise}`, async (t) => {
-        const check = await startFeature(t, feature, roles).catch((error) => {
-          if (packages.length === 0) throw error
-          assert.match(error.message, /second copy/)
-        })
-        await check?.()
+      const outcome = fails(feature, roles) ? 'stops the start, and the error names a second copy' : 'works'
+
+      test(`with two copies of ${copies}, ${feature} ${arrangement} ${outcome}`, async (t) => {
+        const starting = startFeature(t, feature, roles)
+        if (fails(feature, roles)) await assert.rejects(starting, /second copy/)
+        else await (await starting)()
       })
     }
   }
@@ -253,4 +266,9 @@ test('version 1 of the interface has these members, so a change to them needs a 
       'applications contextMark declarations isLockingEnabled metricsObservers runningApplications serviceClasses',
     ],
   )
+})
+
+test('version 1 of the interface has the types in interface-1.txt, down to the last nested one', () => {
+  const recorded = fs.readFileSync(path.join(__dirname, 'interface-1.txt'), 'utf8')
+  assert.equal(describeInterface(), recorded)
 })

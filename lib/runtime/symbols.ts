@@ -1,5 +1,5 @@
 // The keys of members that the modules of one copy of this package use on each other's instances, and that users do not
-// see. What has to work across copies is in control.ts.
+// see. What has to work across copies uses `Symbol.for`, as in control.ts and on errors.
 
 /**
  * The method that returns what an instance is made of, on which a `FallbackLock` and the NestJS module build. A getter
