@@ -16,6 +16,7 @@ import {
   ensureRedisIfPossible,
   ensureRust,
   ensureRustLints,
+  removeAbandonedPolicy,
   SetupError,
 } from './support/install-prerequisites.mjs'
 import { buildService } from './support/services.mjs'
@@ -50,6 +51,7 @@ try {
   if (unknown) throw new SetupError(`There is no part "${unknown}". Choose from: ${Object.keys(parts).join(', ')}.`)
 
   ensureNode()
+  removeAbandonedPolicy()
   for (const step of names.flatMap((name) => parts[name])) await step()
 } catch (error) {
   if (!(error instanceof SetupError)) throw error

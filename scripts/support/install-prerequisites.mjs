@@ -1,7 +1,7 @@
 // Installs what a fresh clone needs to build and test. Each step returns immediately if its prerequisite is present.
 // This file uses only built-in modules, because it runs before any package is installed.
 
-import { existsSync, statSync, unlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, lstatSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { findProgram } from '../../testbed/programs.mjs'
 import { root } from './addon.mjs'
@@ -18,8 +18,10 @@ const minimumVersions = {
   mariadb: [10, 6],
   pgbouncer: [1, 12],
 }
-const services = new Set(['redis-server', 'postgresql', 'pgbouncer'])
+const services = new Set(['redis-server', 'postgresql', 'pgbouncer', 'prometheus'])
 const installTimeoutMs = 15 * 60_000
+/** Debian runs this file, if it exists, before it starts the service of a new package. */
+const policyPath = '/usr/sbin/policy-rc.d'
 
 export function ensureNode() {
   if (isOlder(process.versions.node, minimumVersions.node)) {
@@ -73,6 +75,11 @@ export async function ensureCompiler({ install = true } = {}) {
 export async function ensureOpenssl() {
   if (await readVersion('openssl', ['version'])) return
   await installDebian(['openssl'], 'openssl')
+}
+
+/** A nightly test runs the alerting rules with promtool. */
+export async function ensurePromtool() {
+  if (!findProgram('promtool')) await installDebian(['prometheus'], 'promtool')
 }
 
 const WITHOUT_REDIS = `The tests that need it will be skipped, and the demo will run in memory. To install Redis 6.2 or later:
@@ -166,15 +173,17 @@ function notFoundError(packages, what) {
   )
 }
 
+const isRoot = () => process.getuid?.() === 0
+
 async function canInstall() {
-  return process.getuid?.() === 0 && (await runCommand('apt-get', ['--version'])).code === 0
+  return isRoot() && (await runCommand('apt-get', ['--version'])).code === 0
 }
 
 async function installDebian(packages, what) {
   if (!(await canInstall())) throw notFoundError(packages, what)
   logProgress(`Installing ${what} with apt-get`)
-  await withoutServices(async () => {
-    const env = { DEBIAN_FRONTEND: 'noninteractive' }
+  await withoutServices(async (policyEnv) => {
+    const env = { ...policyEnv, DEBIAN_FRONTEND: 'noninteractive' }
     await runOrThrow('apt-get', ['update', '-q'], { env })
     // apt-get must not remove any package. If it would have to, it changes nothing and says what is in the way.
     await runOrThrow('apt-get', ['install', '-y', '-q', '--no-install-recommends', '--no-remove', ...packages], { env })
@@ -186,16 +195,51 @@ async function installDebian(packages, what) {
   }
 }
 
-/** Debian runs /usr/sbin/policy-rc.d before it starts the service of a new package. Exit code 101 means no. */
+/**
+ * The policy only stops the services of our own apt-get, which it knows by a variable. So it does no harm while other
+ * packages are installed, nor if this process is killed before it can remove the file.
+ */
 async function withoutServices(install) {
-  const policy = '/usr/sbin/policy-rc.d'
-  const ours = !existsSync(policy)
-  if (ours) writeFileSync(policy, '#!/bin/sh\nexit 101\n', { mode: 0o755 })
+  removeAbandonedPolicy()
   try {
-    await install()
-  } finally {
-    if (ours) unlinkSync(policy)
+    writeFileSync(policyPath, describePolicy(process.pid), { mode: 0o755, flag: 'wx' })
+  } catch (error) {
+    if (error.code !== 'EEXIST') throw error
   }
+
+  const removePolicy = () => {
+    if (readPolicyOwner() === process.pid) rmSync(policyPath)
+  }
+  // After Ctrl-C, the process exits without running the `finally`.
+  process.on('exit', removePolicy)
+  try {
+    await install({ QUORLOCK_SETUP: '1' })
+  } finally {
+    process.off('exit', removePolicy)
+    removePolicy()
+  }
+}
+
+/** Exit code 101 forbids a service to start. */
+const describePolicy = (pid) => `#!/bin/sh
+# Written by the set-up of quorlock, process ${pid}. If that has ended, this file can be removed.
+[ -z "$QUORLOCK_SETUP" ] || exit 101
+`
+
+/** The set-up that has written the policy. Null if there is none, or if anybody else has written or changed it. */
+function readPolicyOwner() {
+  if (!lstatSync(policyPath, { throwIfNoEntry: false })?.isFile()) return null
+
+  const text = readFileSync(policyPath, 'utf8')
+  const pid = Number(/process (\d+)/.exec(text)?.[1])
+  return text === describePolicy(pid) ? pid : null
+}
+
+/** Removes the policy of a set-up that was killed. In a container, the next set-up may well have the same process id. */
+export function removeAbandonedPolicy() {
+  const owner = isRoot() ? readPolicyOwner() : null
+  const isAbandoned = owner !== null && (owner === process.pid || !existsSync(`/proc/${owner}`))
+  if (isAbandoned) rmSync(policyPath, { force: true })
 }
 
 /** Installations print no output, so we tell the user what they are waiting for. */
