@@ -12,6 +12,7 @@ export function requireFromNest<T>(service: T | undefined): T {
 
   throw new Error(
     'Nest did not inject one of its own services into quorlock. One possible cause is that quorlock has loaded a second ' +
-      'copy of @nestjs/core, as in a package with its own node_modules. Check with `npm ls @nestjs/core`',
+      'copy of @nestjs/core. That happens in a package with its own node_modules, which `npm ls @nestjs/core` shows, and if ' +
+      'a bundle contains Nest but leaves quorlock external',
   )
 }
