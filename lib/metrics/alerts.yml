@@ -1,18 +1,41 @@
 # Alerts for Prometheus, with prom-client and with OpenTelemetry. Load this file by `rule_files`.
+#
+# A series may begin with its first event, for which `increase` shows nothing. So the rules for single events also fire for a
+# series that is above zero and did not exist five minutes ago.
 groups:
   - name: quorlock
     rules:
       - alert: LockLost
-        expr: sum by (job, redlock, reason) (increase(quorlock_locks_lost_total{reason!="closed"}[5m])) > 0
+        expr: >
+          sum by (job, redlock, reason) (
+            increase(quorlock_locks_lost_total{reason!="closed"}[5m]) > 0
+            or quorlock_locks_lost_total{reason!="closed"} > 0
+              unless last_over_time(quorlock_locks_lost_total{reason!="closed"}[5m] offset 5m)
+          )
       - alert: LockQuorumUnavailable
-        expr: sum by (job, redlock) (rate(quorlock_acquire_seconds_count{outcome="unavailable"}[5m])) > 0
+        expr: >
+          sum by (job, redlock) (
+            increase(quorlock_acquire_seconds_count{outcome="unavailable"}[5m]) > 0
+            or quorlock_acquire_seconds_count{outcome="unavailable"} > 0
+              unless last_over_time(quorlock_acquire_seconds_count{outcome="unavailable"}[5m] offset 5m)
+          )
       - alert: LockKeyTaken # the key of a lock holds something else, so no call can acquire it
-        expr: sum by (job, redlock) (increase(quorlock_acquire_seconds_count{outcome="foreign"}[5m])) > 0
+        expr: >
+          sum by (job, redlock) (
+            increase(quorlock_acquire_seconds_count{outcome="foreign"}[5m]) > 0
+            or quorlock_acquire_seconds_count{outcome="foreign"} > 0
+              unless last_over_time(quorlock_acquire_seconds_count{outcome="foreign"}[5m] offset 5m)
+          )
       - alert: LockNodeDown # of three servers, one more failure stops all locks
         expr: min by (job, redlock, node) (quorlock_node_up) == 0
         for: 2m
       - alert: LockRenewalsLate # locks were nearly lost: the servers, the network or the process were slow
-        expr: sum by (job, redlock) (increase(quorlock_renewals_late_total[5m])) > 0
+        expr: >
+          sum by (job, redlock) (
+            increase(quorlock_renewals_late_total[5m]) > 0
+            or quorlock_renewals_late_total > 0
+              unless last_over_time(quorlock_renewals_late_total[5m] offset 5m)
+          )
       - alert: LockForgotten # a section does not end. Choose a limit above your longest one
         expr: max by (job, redlock) (quorlock_oldest_lock_seconds) > 300
       - alert: LockOtherNodes # processes that use other servers may hold the same lock
