@@ -34,7 +34,7 @@ export interface ModuleOptions {
   fallback?: Fallback | undefined
 
   /**
-   * How long the shutdown waits for locks, in milliseconds, from 0 to 2^31 - 1. It limits three things separately:
+   * How long the shutdown waits for locks, in milliseconds, from 0 to 2^31 - 1. It limits four things separately:
    *
    * - How long a call waits for another holder once the shutdown has begun. It then rejects with a
    *   `RedlockClosedError`. A free key is granted for as long as Nest serves requests.

@@ -30,6 +30,22 @@ export default {
     assert.deepEqual(lines, ['Sending the digest'])
   },
 
+  'src/import.service.ts': async ({ ImportService }, { startApp, require }) => {
+    const { ScheduleModule, SchedulerRegistry } = require('@nestjs/schedule')
+    const app = await startApp({ imports: [ScheduleModule.forRoot()], providers: [ImportService] })
+    const redlock = app.get(require('quorlock/nestjs').RedlockService)
+    const holdsLock = () => redlock.heldLocks().some(({ key }) => key === 'lock:job:import')
+
+    const job = app.get(SchedulerRegistry).getCronJob('import')
+    job.setTime(new job.cronTime.constructor(new Date(Date.now() + 3_600_001)))
+    job.fireOnTick()
+    await waitFor(holdsLock)
+
+    process.kill(process.pid, 'SIGTERM')
+    await waitFor(() => !holdsLock())
+    assert.equal(process.listenerCount('SIGTERM'), 0, 'Nest ends the process by sending the signal again')
+  },
+
   'src/stock.service.ts': async ({ StockService }, { startApp }) => {
     const service = (await startApp({ providers: [StockService] })).get(StockService)
     const lines = recordLog(service)
