@@ -9,7 +9,7 @@ import { getFault } from '../errors/faults'
 import { type FailedNode, noMajorityError } from '../errors/messages'
 import type { Partition } from '../events/emitter'
 import type { LockSource } from '../lock/source'
-import { TIMING } from '../options/options'
+import { type LockRequest, TIMING } from '../options/options'
 import type { Clock } from '../runtime/clock'
 import type { LockKey, NodeStats, Stats } from '../types'
 import { Route } from './route'
@@ -22,8 +22,8 @@ type State =
   /** An outage has begun, which may be no more than a blip. */
   | 'failing'
   /**
-   * The same, but a call's wait has already ended in it, so new calls use the fallback. Those that were waiting stay at
-   * the nodes, because a blip would otherwise give each of their keys a second holder.
+   * The same, but a call's wait has already ended in it, so new calls use the fallback. Those that were waiting for other
+   * keys stay at the nodes, because a blip would otherwise give each of their keys a second holder.
    */
   | 'tripped'
   /** All calls wait at the fallback. */
@@ -114,6 +114,8 @@ export class CircuitBreaker {
   }
 
   handleNodeChange(): void {
+    this.#endNeedlessDetours()
+
     const next = this.#findNextState()
     if (next !== this.#state) this.#enter(next)
   }
@@ -129,19 +131,22 @@ export class CircuitBreaker {
    *
    * Returns the route on which the call falls back. That is one of its own if the nodes have failed it for no known reason.
    */
-  handleFailure(ttl: number, outage: QuorumUnavailableError): Route {
+  handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError): Route {
     this.handleNodeChange()
 
+    // Calls that wait for the same key must come along, or one short wait after the other would overtake them.
+    const mayLeaveWaiters = ['failing', 'tripped'].includes(this.#state) && !this.#atNodes.hasWaiterFor(key)
+
     if (this.#partition.hasQuorum) this.#enter('halfOpen')
-    else if (this.#state === 'failing') this.#trip(outage)
-    else if (this.#atFallback === null) this.#enter('open', outage)
+    else if (mayLeaveWaiters) this.#trip(outage)
+    else if (this.#state !== 'open') this.#enter('open', outage)
     return this.#atFallback ?? this.findDetour(ttl, outage) ?? new Route(outage)
   }
 
   /** Bypasses `#enter`, because no waiter moves and the timer runs on. */
   #trip(outage: QuorumUnavailableError): void {
     this.#state = 'tripped'
-    this.#atFallback = new Route(outage)
+    this.#atFallback ??= new Route(outage)
   }
 
   #handleTimeout(stateAfterTimeout: State): void {
@@ -194,15 +199,23 @@ export class CircuitBreaker {
     this.#cancelTimeout = this.#clock.after(TIMING[timeout.after], onTimeout, { unref: true })
   }
 
+  /** Servers grow old enough without any event. */
   #watchDetour(ttl: number, detour: Route): void {
     const recheck = () => {
+      this.#endNeedlessDetours()
+      if (this.#detours.get(ttl) === detour) this.#watchDetour(ttl, detour)
+    }
+    this.#clock.after(TIMING.recheckInterval, recheck, { unref: true })
+  }
+
+  #endNeedlessDetours(): void {
+    for (const [ttl, detour] of this.#detours) {
       const canReturn = this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl) && !this.#primary.isDraining
-      if (!canReturn && !detour.isEmpty) return this.#watchDetour(ttl, detour)
+      if (!canReturn && !detour.isEmpty) continue
 
       this.#detours.delete(ttl)
       this.#end(detour)
     }
-    this.#clock.after(TIMING.recheckInterval, recheck, { unref: true })
   }
 
   #end(route: Route): void {

@@ -89,7 +89,7 @@ export class FallbackSource implements LockSource {
         if (outage !== null && route.outage === null) route = breaker.findDetour(request.ttl, outage) ?? route
       } catch (error) {
         if (outage !== null || !isOutage(error)) throw error
-        route = breaker.handleFailure(request.ttl, error)
+        route = breaker.handleFailure(request, error)
       }
     }
   }

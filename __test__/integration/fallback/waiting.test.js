@@ -7,7 +7,7 @@ const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { openWithNodesDown } = require('./unreachable-nodes')
 const { overrideTiming, uniqueKey, RedlockClosedError } = require('../../helpers/quorlock')
-const { openWithFallback } = require('../../unit/test-redlock/helpers')
+const { openWithFallback, outcome } = require('../../unit/test-redlock/helpers')
 
 describe('while the nodes fail and recover', () => {
   const isDegraded = ({ degraded }) => degraded
@@ -27,6 +27,17 @@ describe('while the nodes fail and recover', () => {
     await holder.release()
     await nodes.advance(1000)
     assert.deepEqual(await Promise.all([before, after]), [false, false])
+  })
+
+  test('a try-lock that falls back takes the waiters for its own key with it, so that no series of them overtakes these', async (t) => {
+    overrideTiming(t, { fallbackAfter: 1000 })
+    const { nodes, redlock } = openWithFallback(t, 'local')
+    await nodes.failNodes(3)
+    const waiter = outcome(redlock.withLock('busy', 5000, isDegraded))
+
+    await redlock.tryWithLock('busy', 5000, () => {}, { wait: 0 })
+    await nodes.advance(100)
+    assert.deepEqual(waiter, { state: 'resolved', value: true })
   })
 
   test('a waiter stays in the fallback until restarted servers can grant its TTL, and no longer', async (t) => {

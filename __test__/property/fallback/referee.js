@@ -161,12 +161,21 @@ class Referee {
     // A call does not wait at all if the outage is already older than its wait.
     if (this.#age(Math.min(call.began, instance.lostSince)) < outageWait - 1) return
 
-    call.hasLongTtl ||= this.#world.mayRefuseTtl(call.ttl)
+    call.hasLongTtl ||= this.#wasTtlRefusedLately(call)
     if (call.hasLongTtl) instance.outageSeenAt = this.#world.now()
     if (instance.lostSince !== Infinity) {
       call.hasRunOut = true
       instance.trippedAt = Math.min(instance.trippedAt, this.#world.now())
+
+      // If others wait for the same key, all waiters move, so that they keep their order.
+      const isRival = (other) => other !== call && other.instance === call.instance && haveCommonKey(call, other)
+      if ([...this.#waiters].some(isRival)) instance.outageSeenAt = this.#world.now()
     }
+  }
+
+  /** Servers have been old enough for a TTL for a second if they would grant one that is a second longer. */
+  #wasTtlRefusedLately({ ttl }) {
+    return this.#world.mayRefuseTtl(ttl + SWITCH_MS)
   }
 
   #continuesOutage(instance) {
@@ -176,8 +185,7 @@ class Referee {
   // -- The rules
 
   #checkFallbackIsNeeded(call, instance) {
-    // Servers have been old enough for a TTL for a second if they would grant one that is a second longer.
-    if (call.hasLongTtl && this.#world.mayRefuseTtl(call.ttl + SWITCH_MS)) return
+    if (call.hasLongTtl && this.#wasTtlRefusedLately(call)) return
 
     const isInTime = this.#age(instance.quorumSince) <= SWITCH_MS
     this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
