@@ -90,7 +90,7 @@ export function createLockDecorator(args: DecoratorArguments, behavior: Decorato
     injectContainer(prototype as object)
     declare(prototype as object, { kind: 'method', decorator, where, redlockName, ttl, holdForTtl, isEnabled })
 
-    replaceMethod(prototype as object, property, descriptor, createWrapper(method, where, args, behavior))
+    replaceMethod(prototype as object, property, descriptor, () => createWrapper(method, where, args, behavior))
     return descriptor
   }
 }
@@ -171,22 +171,33 @@ function createWrapper(
 }
 
 /**
- * Puts the wrapper wherever the method was, so that neither Nest nor a later decorator can tell the two apart.
+ * Puts a wrapper wherever the method was, so that neither Nest nor a later decorator can tell the two apart.
  *
- * The wrapper gets a copy of the method's own metadata, and inherits whatever the method inherits, since Nest finds that
- * too. It also replaces `prototype[property]` at once. The compiler would do so only after the last decorator, and some
- * decorators write there rather than to the descriptor, or register what they find there as a handler. If a decorator below
- * ours has wrapped the method, that is still the bare one, which would run without the lock.
+ * That includes `prototype[property]`, which the compiler would replace only after the last decorator. Some decorators use
+ * that rather than the descriptor, for metadata or to register a handler, and must not find a method without the lock.
  */
-function replaceMethod(prototype: object, property: string | symbol, descriptor: PropertyDescriptor, wrapper: Method) {
+function replaceMethod(
+  prototype: object,
+  property: string | symbol,
+  descriptor: PropertyDescriptor,
+  wrap: () => Method,
+) {
   const method: Method = descriptor.value
-  copyMetadata(method, wrapper)
-  Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method))
+  descriptor.value = imitate(wrap(), method)
 
-  descriptor.value = wrapper
-  if (typeof Object.getOwnPropertyDescriptor(prototype, property)?.value === 'function') {
-    Object.defineProperty(prototype, property, { value: wrapper })
-  }
+  const installed: unknown = Object.getOwnPropertyDescriptor(prototype, property)?.value
+  if (typeof installed !== 'function') return
+
+  // If a decorator below ours has wrapped the method, the prototype still has the bare one, with metadata of its own.
+  const sharesMetadata = installed === method || Object.prototype.isPrototypeOf.call(installed, method)
+  const value = sharesMetadata ? descriptor.value : imitate(wrap(), installed as Method)
+  Object.defineProperty(prototype, property, { value })
+}
+
+/** The wrapper gets a copy of the method's own metadata, and inherits whatever the method inherits, as Nest finds that too. */
+function imitate(wrapper: Method, method: Method): Method {
+  copyMetadata(method, wrapper)
+  return Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method))
 }
 
 /** Copies the method's own properties, such as `name` and `length`, and its own metadata of `reflect-metadata`. */

@@ -1,8 +1,8 @@
 // Our decorators hide nothing from Nest or from other libraries. The tests generate every short stack of other decorators, put
 // ours into each position, and compare the result with that of the same stack without ours.
 //
-// In one arrangement, ours shows more. It puts its wrapper at `target[key]`, so that no decorator above it finds an unlocked
-// method there. What such a decorator stores there is then seen, although a wrapper below ours would have hidden it.
+// In one arrangement, ours shows more. If a wrapper below it inherits from the method at `target[key]`, ours takes the place of
+// both, so that no decorator above it finds an unlocked method. Neither of the two then hides the metadata of the other.
 
 import { strict as assert } from 'node:assert'
 import { test } from 'node:test'
@@ -60,6 +60,10 @@ const others: Record<string, Other> = {
   'wraps and copies own metadata': copying(Reflect.getOwnMetadataKeys),
   'wraps and copies all metadata': copying(Reflect.getMetadataKeys),
   'wraps and inherits': wrapping(Object.setPrototypeOf),
+  'wraps target[key]': (metadata) => (target, property, descriptor) => {
+    descriptor.value = Reflect.get(target, property)
+    copying(Reflect.getMetadataKeys)(metadata)(target, property, descriptor)
+  },
 }
 
 /** Every sequence of the other decorators up to this length, in the order in which they run. */
@@ -176,8 +180,8 @@ for (const { name, maxLength, locks, create } of ours) {
         const order = insert(stack, position, name).join(', then ')
         const actual = await request(path)
 
-        const isOverWrapper = stack.slice(0, position).some((other) => other.startsWith('wraps'))
-        const mayShowMore = locks && isOverWrapper && stack.includes('stores on target[key]', position)
+        const isOverHeir = stack.slice(0, position).includes('wraps and inherits')
+        const mayShowMore = locks && isOverHeir && stack.slice(position).some((other) => other.endsWith('target[key]'))
         if (mayShowMore) assertHasAll(actual, expected, order)
         else assert.deepEqual({ order, ...actual }, { order, ...expected })
         assert.equal(lockedPaths.has(path), locks && actual.status !== 404, order)
