@@ -37,7 +37,7 @@ export function validateJobs(container: ModulesContainer): void {
         )
       }
 
-      if (getCronOptions(getPrototype(provider) as object, property) !== undefined) {
+      if (listCronMethods(provider).some(({ method }) => method === property)) {
         const hint = 'Remove @Cron, or use two methods if you want both schedules'
         throw new Error(`${decorator} on ${where}: the method also has @Cron, which runs it on every instance. ${hint}`)
       }
@@ -56,22 +56,28 @@ function getJobs(provider: InstanceWrapper): Job[] {
   return getDeclarations(getPrototype(provider)).filter((it): it is Job => it.kind === 'job' && it.isEnabled())
 }
 
-/** Names the methods of a provider that the scheduler registers under this name, whether with our decorator or not. */
+/** Names the methods of a provider that the scheduler registers under this name. */
 function findCronMethods(provider: InstanceWrapper, name: string): string[] {
+  return listCronMethods(provider)
+    .filter(({ options }) => options.name === name)
+    .map(({ type, method }) => {
+      const shown = method.replace(TICK_SUFFIX, '')
+      return hasRandomName(type) ? `${shown} of a mixin` : `${type.name}.${shown}`
+    })
+}
+
+/** The methods that the scheduler registers, whether with our decorator or not. Like the scheduler, it calls no getter. */
+function listCronMethods(provider: InstanceWrapper) {
   const prototype = getPrototype(provider)
   if (!prototype) return []
 
-  const { constructor: type } = prototype
-  const describe = (method: string) => (hasRandomName(type) ? `${method} of a mixin` : `${type.name}.${method}`)
-
-  return new MetadataScanner()
-    .getAllMethodNames(prototype)
-    .filter((method) => getCronOptions(prototype, method)?.name === name)
-    .map((method) => describe(method.replace(TICK_SUFFIX, '')))
-}
-
-function getCronOptions(prototype: object, method: string | symbol): { name?: string } | undefined {
-  return Reflect.getMetadata(CRON_OPTIONS_METADATA, Reflect.get(prototype, method))
+  return new MetadataScanner().getAllMethodNames(prototype).flatMap((method) => {
+    const options: { name?: string } | undefined = Reflect.getMetadata(
+      CRON_OPTIONS_METADATA,
+      Reflect.get(prototype, method),
+    )
+    return options === undefined ? [] : [{ type: prototype.constructor, method, options }]
+  })
 }
 
 /** Makes the shutdown wait for a tick, until the returned function is called. */
