@@ -100,25 +100,21 @@ export function trackTick(container: ModulesContainer, { redlockName, where }: J
  * The other processes skip a tick that this one has claimed, so it should end while it can still take further locks and
  * use the application's connections.
  */
-export async function waitForTicks(
-  container: ModulesContainer,
-  name: string,
-  timeoutMs: number,
-  warn: WriteLog,
-): Promise<void> {
-  const { runningTicks } = getApplicationState(container)
-  const listTicks = () => [...runningTicks].filter(({ redlockName }) => redlockName === name)
-  if (listTicks().length === 0) return
+export async function waitForTicks(container: ModulesContainer, name: string, timeoutMs: number): Promise<void> {
+  const ticks = listTicks(container, name)
+  if (ticks.length > 0) await withTimeout(timeoutMs, Promise.all(ticks.map(({ ended }) => ended)), 'ticks did not end')
+}
 
-  const cancelWarning = systemClock.after(SLOW_SHUTDOWN_MS, () => {
-    const jobs = [...new Set(listTicks().map(({ where }) => where))].join(' and ')
-    callListener('logger', () =>
-      warn(`the shutdown waits for ${jobs} to end, for up to ${timeoutMs} ms (shutdownTimeout)`),
-    )
-  })
-  try {
-    await withTimeout(timeoutMs, Promise.all(listTicks().map(({ ended }) => ended)), 'ticks did not end')
-  } finally {
-    cancelWarning()
+/** Logs the jobs that still run a second from now, unless the returned function is called first. */
+export function warnOfSlowTicks(container: ModulesContainer, name: string, warn: WriteLog): () => void {
+  const check = () => {
+    const jobs = [...new Set(listTicks(container, name).map(({ where }) => where))].join(' and ')
+    if (jobs === '') return
+    callListener('logger', () => warn(`the shutdown waits for ${jobs} to end, for up to twice the shutdownTimeout`))
   }
+  return systemClock.after(SLOW_SHUTDOWN_MS, check, { unref: true })
+}
+
+function listTicks(container: ModulesContainer, name: string) {
+  return [...getApplicationState(container).runningTicks].filter(({ redlockName }) => redlockName === name)
 }

@@ -31,7 +31,7 @@ import { getControl } from '../runtime/control'
 import type { RedlockOptions } from '../types'
 import type { Candidate } from './candidate'
 import { type ProvidedRedlock, validateDeclarations, validateTtls, validateVersions } from './discovery'
-import { validateJobs, waitForTicks } from './jobs'
+import { validateJobs, waitForTicks, warnOfSlowTicks } from './jobs'
 import { createCandidates } from './leader-election.decorator'
 import { attachLogger, createLog, type InstanceLog } from './logger'
 import type {
@@ -262,6 +262,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
   readonly #shutdownTimeoutMs: number
   readonly #log: InstanceLog
   #candidates: Candidate[] = []
+  #cancelTickWarning: (() => void) | undefined
 
   constructor(name: string, redlock: ProvidedRedlock, settings: ModuleSettings, container: ModulesContainer) {
     assertSingleRegistration(name, container)
@@ -299,8 +300,8 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
 
     // A job may be waiting for a manual clock, which nobody advances any more.
     const jobTimeoutMs = control?.hasManualClock ? 0 : this.#shutdownTimeoutMs
-    const ticksEnded = waitForTicks(this.#container, this.#name, jobTimeoutMs, this.#log.warn)
-    await Promise.allSettled([termsEnded, ticksEnded])
+    this.#cancelTickWarning = warnOfSlowTicks(this.#container, this.#name, this.#log.warn)
+    await Promise.allSettled([termsEnded, waitForTicks(this.#container, this.#name, jobTimeoutMs)])
   }
 
   async onApplicationShutdown(): Promise<void> {
@@ -314,6 +315,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
       this.#log.warn(`close() failed: ${(error as Partial<Error> | undefined)?.message ?? error}`)
     }
 
+    this.#cancelTickWarning?.()
     sharedState.runningApplications.delete(this.#containerRef)
   }
 }

@@ -305,7 +305,7 @@ test('a shutdown that has waited a second for a job names it in one line of the 
   ends.slow.resolve()
   await closed
   assert.deepEqual(listLines(), [
-    'warn [Redlock] the shutdown waits for Reports.slow to end, for up to 60000 ms (shutdownTimeout)',
+    'warn [Redlock] the shutdown waits for Reports.slow to end, for up to twice the shutdownTimeout',
   ])
 })
 
