@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { isSuspiciousKey } = require('../../dist/options/keys')
+const { isSuspiciousKey } = require('../../dist/lock/suspicious-key')
 const { createRedlock } = require('../helpers/quorlock')
 const { sleep } = require('../../testbed/wait')
 

@@ -7,12 +7,12 @@
 import type * as binding from '../../src/binding/binding'
 import { AcquireFlag, Field, type LossCode, RecordKind, type ReleaseCode } from '../../src/binding/binding'
 import { rejectWithAsyncStack } from '../errors/classes'
-import { closedError, formatKeys, panicError, resetError, startupError, wrongTicketError } from '../errors/messages'
+import { closedError, panicError, resetError, startupError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
 import { decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
-import { isSuspiciousKey } from '../options/keys'
+import { warnOfSuspiciousKey } from '../lock/suspicious-key'
 import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
@@ -173,7 +173,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (!this.#closer.admits(request)) return Promise.reject(closedError('lock', key))
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
     if (ttl < SUSPICIOUS_TTL_MS) this.#warnAboutShortTtl(ttl)
-    if (isSuspiciousKey(key)) this.#warnAboutKey(key)
+    warnOfSuspiciousKey(key, this.emitter)
 
     return this.#track(kind, key, ttl, this.#sendAcquire(kind, request), request)
   }
@@ -272,14 +272,6 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const risk = 'A lock this short is lost whenever a process or a server pauses for that long'
     const hint = `For ${ttl} seconds, write ${ttl * 1000}`
     this.emitter.warn('TTL', `ttl is in milliseconds, and a call passed a ttl of ${ttl} ms. ${risk}. ${hint}`)
-  }
-
-  #warnAboutKey(key: LockKey): void {
-    if (!isFirstWarning('KEY')) return
-
-    const problem = 'may have been built from an object, a promise or a missing value'
-    const risk = 'If so, it does not exclude the calls that build the intended key'
-    this.emitter.warn('KEY', `the key ${formatKeys([key].flat().filter(isSuspiciousKey))} ${problem}. ${risk}`)
   }
 
   // -- Serving the leases (see NativeLease)

@@ -5,16 +5,12 @@ import { argError, invalidArgType, invalidArgValue, outOfRange } from '../errors
 import { describeValue } from '../errors/describe'
 import { loadNative } from '../runtime/load-native'
 import { getGroup } from '../storage/partitions'
-import type { LockKey } from '../types'
 
 /** Marks the keys that this package stores for itself, such as the fences. A user's key must not contain it. */
 export const RESERVED_INFIX = 'quorlock:'
 
 /** A UTF-16 code unit takes at most this many bytes in UTF-8, so we need not count the bytes of a short key. */
 const MAX_BYTES_PER_UNIT = 3
-
-/** What a template literal makes of an object, a promise and a missing value. */
-const ACCIDENTAL_TEXT = /\[object (?:Object|Promise)\]|\bundefined\b/
 
 const expectKey = () => `be a string of 1 to ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`
 
@@ -78,11 +74,6 @@ export function validateKey(key: unknown, name = 'key'): asserts key is string {
   if (key.length * MAX_BYTES_PER_UNIT > loadNative().MAX_KEY_BYTES) validateByteLength(name, key)
   if (key.includes(RESERVED_INFIX)) throw invalidArgValue(name, `not contain "${RESERVED_INFIX}"`, key)
   if (!key.isWellFormed()) throw invalidArgValue(name, 'be well-formed text, without lone surrogates', key)
-}
-
-/** Whether a key looks like a mistake. It may still be meant, or contain a user's input, so it is never refused. */
-export function isSuspiciousKey(key: LockKey): boolean {
-  return typeof key === 'string' ? ACCIDENTAL_TEXT.test(key) : key.some(isSuspiciousKey)
 }
 
 function validateByteLength(name: string, key: string): void {

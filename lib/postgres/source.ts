@@ -21,6 +21,7 @@ import { Emitter } from '../events/emitter'
 import type { Lease, LeaseIssuer } from '../lock/lease'
 import { type CallProgress, PendingCalls } from '../lock/pending-calls'
 import type { LockSource } from '../lock/source'
+import { warnOfSuspiciousKey } from '../lock/suspicious-key'
 import {
   type LockRequest,
   MAX_TTL_MS,
@@ -98,6 +99,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
   acquire(lockRequest: LockRequest): Promise<Lease> {
     if (this.isDraining) return Promise.reject(closedError(lockRequest.key))
+    warnOfSuspiciousKey(lockRequest.key, this.emitter)
 
     const request = this.#toPostgresRequest(lockRequest)
 

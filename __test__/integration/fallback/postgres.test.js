@@ -539,3 +539,10 @@ test('Postgres locks on the same key exclude each other within a database, but n
   assert.equal(await provider.tryAcquire(key, 60_000), null)
   for (const lock of locks) assert.equal(await lock.release(), 'released')
 })
+
+test('a Postgres lock warns of a key that was built from an object', async (t) => {
+  const emitWarning = t.mock.method(process, 'emitWarning', () => {})
+  await openProvider(t, pg.url).provider.withLock(`lock:${{}}`, 60_000, () => {})
+
+  await waitFor(() => emitWarning.mock.calls.some(({ arguments: [, { code }] }) => code === 'QUORLOCK_KEY'))
+})
