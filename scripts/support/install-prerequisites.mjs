@@ -196,8 +196,8 @@ async function installDebian(packages, what) {
 }
 
 /**
- * The policy only stops the services of our own apt-get, which it knows by a variable. So it does no harm while other
- * packages are installed, nor if this process is killed before it can remove the file.
+ * The policy only stops the services of our own apt-get, which it knows by a variable. So other packages still start
+ * theirs, even if this process is killed before it can remove the file.
  */
 async function withoutServices(install) {
   removeAbandonedPolicy()
@@ -220,9 +220,10 @@ async function withoutServices(install) {
   }
 }
 
-/** Exit code 101 forbids a service to start. */
+/** Exit code 101 forbids an action. Debian puts one in parentheses if it would not take it without a policy either. */
 const describePolicy = (pid) => `#!/bin/sh
 # Written by the set-up of quorlock, process ${pid}. If that has ended, this file can be removed.
+case "$*" in *'('*) exit 101 ;; esac
 [ -z "$QUORLOCK_SETUP" ] || exit 101
 `
 

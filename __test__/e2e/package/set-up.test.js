@@ -75,7 +75,8 @@ describe('the policy for services', { skip: process.platform !== 'linux' && 'onl
     const { child, closed } = await beginInstallation()
     child.kill('SIGKILL')
     await closed
-    assert.equal(spawnSync(policy).status, 0)
+    assert.equal(spawnSync(policy, ['nginx', 'start', '2']).status, 0)
+    assert.equal(spawnSync(policy, ['nginx', '(start)', '2']).status, 101, 'a service that is disabled')
 
     await runWithNothingToInstall()
     assert.ok(!fs.existsSync(policy))
