@@ -69,7 +69,7 @@ export class CircuitBreaker {
   #atFallback: Route | null = null
   /** By TTL, the calls that stay in the fallback because restarted servers are still too young for them. */
   readonly #detours = new Map<number, Route>()
-  /** Resolves once the waiters of the routes that have ended have arrived. Until then, a new call would overtake them. */
+  /** Resolves once the waiters that are moving have arrived. Until then, a new call would overtake them. */
   arrival: Promise<void> | null = null
 
   /** The nodes as the breaker last saw them. `stats()` is too slow to be read for every call. */
@@ -134,19 +134,20 @@ export class CircuitBreaker {
   handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError): Route {
     this.handleNodeChange()
 
-    // Calls that wait for the same key must come along, or one short wait after the other would overtake them.
-    const mayLeaveWaiters = ['failing', 'tripped'].includes(this.#state) && !this.#atNodes.hasWaiterFor(key)
-
     if (this.#partition.hasQuorum) this.#enter('halfOpen')
-    else if (mayLeaveWaiters) this.#trip(outage)
+    else if (this.#state === 'failing' || this.#state === 'tripped') this.#trip(key, outage)
     else if (this.#state !== 'open') this.#enter('open', outage)
     return this.#atFallback ?? this.findDetour(ttl, outage) ?? new Route(outage)
   }
 
-  /** Bypasses `#enter`, because no waiter moves and the timer runs on. */
-  #trip(outage: QuorumUnavailableError): void {
+  /** Bypasses `#enter`, because the timer runs on. */
+  #trip(key: LockKey, outage: QuorumUnavailableError): void {
     this.#state = 'tripped'
     this.#atFallback ??= new Route(outage)
+
+    // Calls that wait for the same key must come along, or one short wait after the other would overtake them.
+    if (this.#atNodes.hasWaiterFor(key) && !this.#primary.isDraining)
+      this.#track(this.#atNodes.endFor(key, this.arrival))
   }
 
   #handleTimeout(stateAfterTimeout: State): void {
@@ -219,7 +220,11 @@ export class CircuitBreaker {
   }
 
   #end(route: Route): void {
-    const arrival = route.end(this.arrival).then(() => {
+    this.#track(route.end(this.arrival))
+  }
+
+  #track(move: Promise<void>): void {
+    const arrival = move.then(() => {
       if (this.arrival === arrival) this.arrival = null
     })
     this.arrival = arrival

@@ -3,22 +3,46 @@
 import type { QuorumUnavailableError } from '../errors/classes'
 import type { Lease } from '../lock/lease'
 import type { LockRequest } from '../options/options'
-import { CombinedSignal } from '../runtime/abort-listeners'
+import { type AbortSignalLike, CombinedSignal } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
 
 interface Waiter {
   readonly key: LockKey
+  readonly withdrawal: Withdrawal
   /** Resolves once the call has its outcome, or has been withdrawn from where it waited. */
   readonly attempt: Promise<void>
   /** Sends the call on to the next route, unless it has its outcome. */
   move(): void
 }
 
+const WITHDRAWN = new Error('the call is moving between the nodes and the fallback')
+
+/** The signal that takes one call away from its source. An `AbortController` for every call would be much slower. */
+class Withdrawal implements AbortSignalLike {
+  aborted = false
+  readonly reason = WITHDRAWN
+  #listener: (() => void) | undefined
+
+  addEventListener(_type: 'abort', listener: () => void): void {
+    this.#listener = listener
+  }
+
+  removeEventListener(): void {
+    this.#listener = undefined
+  }
+
+  abort(): void {
+    if (this.aborted) return
+    this.aborted = true
+    this.#listener?.()
+  }
+}
+
 export class Route {
   /** Why calls wait at the fallback. Null if they wait at the nodes. */
   readonly outage: QuorumUnavailableError | null
 
-  readonly #controller = new AbortController()
+  #hasEnded = false
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
   /** How many waiters each key has. Null until somebody asks, so that calls pay for it only during an outage. */
@@ -32,28 +56,28 @@ export class Route {
     return this.#waiters.size === 0
   }
 
-  /** Settles as `ask` does, or resolves with null if the route ends first. `ask` must obey the signal of its request. */
+  /** Settles as `ask` does, or resolves with null if the call has to move. `ask` must obey the signal of its request. */
   wait(request: LockRequest, ask: (request: LockRequest) => Promise<Lease>): Promise<Lease | null> {
-    const ended = this.#controller.signal
-    const signal = request.signal === null ? ended : new CombinedSignal(request.signal, ended)
+    const withdrawal = new Withdrawal()
+    const signal = request.signal === null ? withdrawal : new CombinedSignal(request.signal, withdrawal)
 
     return new Promise((resolve, reject) => {
       const onGrant = (lease: Lease) => {
         this.#remove(waiter)
         resolve(lease)
       }
-      // A call that has only been withdrawn stays pending, until `end` moves it together with the others.
+      // A call that has only been withdrawn stays pending, until it moves together with the others.
       const onError = (error: unknown) => {
         this.#remove(waiter)
-        if (!ended.aborted || error !== ended.reason) reject(error)
+        if (error !== WITHDRAWN) reject(error)
       }
 
       const attempt = ask({ ...request, signal }).then(onGrant, onError)
-      const waiter = { key: request.key, attempt, move: () => resolve(null) }
+      const waiter = { key: request.key, withdrawal, attempt, move: () => resolve(null) }
       this.#add(waiter)
 
       // `ask` may run a user's listener, whose own call can end this route.
-      if (ended.aborted) attempt.then(waiter.move)
+      if (this.#hasEnded) moveTogether([waiter], null)
     })
   }
 
@@ -65,16 +89,24 @@ export class Route {
     return [key].flat().some((one) => this.#counts?.has(one))
   }
 
-  /**
-   * Withdraws the waiters, and resolves once they have moved on. A source takes more microtasks to give up some calls than
-   * others, so they only move once it has given up all of them, and not before an `earlierMove` is over.
-   */
-  async end(earlierMove: Promise<void> | null): Promise<void> {
-    const waiters = [...this.#waiters]
-    this.#controller.abort()
+  /** Moves all waiters on, but not before an `earlierMove` is over. Resolves once they have moved. */
+  end(earlierMove: Promise<void> | null): Promise<void> {
+    this.#hasEnded = true
+    return moveTogether([...this.#waiters], earlierMove)
+  }
 
-    await Promise.all([earlierMove, ...waiters.map(({ attempt }) => attempt)])
-    for (const waiter of waiters) waiter.move()
+  /** Like `end`, but only for the waiters for `key`. If one of them has further keys, the waiters for those move too. */
+  endFor(key: LockKey, earlierMove: Promise<void> | null): Promise<void> {
+    const keys = new Set([key].flat())
+    const isConcerned = (waiter: Waiter) => [waiter.key].flat().some((one) => keys.has(one))
+
+    let waiters: Waiter[] = []
+    for (let knownCount = 0; knownCount < keys.size; ) {
+      knownCount = keys.size
+      waiters = [...this.#waiters].filter(isConcerned)
+      for (const one of waiters.flatMap((waiter) => waiter.key)) keys.add(one)
+    }
+    return moveTogether(waiters, earlierMove)
   }
 
   #add(waiter: Waiter): void {
@@ -97,4 +129,12 @@ export class Route {
       else this.#counts.set(one, count)
     }
   }
+}
+
+/** A source takes more microtasks to give up some calls than others, so they only move once it has given up all of them. */
+async function moveTogether(waiters: readonly Waiter[], earlierMove: Promise<void> | null): Promise<void> {
+  for (const { withdrawal } of waiters) withdrawal.abort()
+
+  await Promise.all([earlierMove, ...waiters.map(({ attempt }) => attempt)])
+  for (const waiter of waiters) waiter.move()
 }

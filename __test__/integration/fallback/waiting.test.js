@@ -29,15 +29,20 @@ describe('while the nodes fail and recover', () => {
     assert.deepEqual(await Promise.all([before, after]), [false, false])
   })
 
-  test('a try-lock that falls back takes the waiters for its own key with it, so that no series of them overtakes these', async (t) => {
+  test('a try-lock that falls back takes the waiters for its own key with it, and no others', async (t) => {
     overrideTiming(t, { fallbackAfter: 1000 })
     const { nodes, redlock } = openWithFallback(t, 'local')
     await nodes.failNodes(3)
-    const waiter = outcome(redlock.withLock('busy', 5000, isDegraded))
+    const waiters = ['a', ['a', 'b'], 'b', 'c'].map((key) => outcome(redlock.withLock(key, 5000, isDegraded)))
 
-    await redlock.tryWithLock('busy', 5000, () => {}, { wait: 0 })
+    await redlock.tryWithLock('a', 5000, () => {}, { wait: 0 })
     await nodes.advance(100)
-    assert.deepEqual(waiter, { state: 'resolved', value: true })
+    await nodes.failNodes(0)
+    await nodes.advance(1000)
+    assert.deepEqual(
+      waiters.map(({ value }) => value),
+      [true, true, true, false],
+    )
   })
 
   test('a waiter stays in the fallback until restarted servers can grant its TTL, and no longer', async (t) => {

@@ -166,10 +166,17 @@ class Referee {
     if (instance.lostSince !== Infinity) {
       call.hasRunOut = true
       instance.trippedAt = Math.min(instance.trippedAt, this.#world.now())
+      this.#noteFollowers(call)
+    }
+  }
 
-      // If others wait for the same key, all waiters move, so that they keep their order.
-      const isRival = (other) => other !== call && other.instance === call.instance && haveCommonKey(call, other)
-      if ([...this.#waiters].some(isRival)) instance.outageSeenAt = this.#world.now()
+  /** Those who wait for the same key follow a call into the fallback, so that they keep their order. */
+  #noteFollowers(call, followers = new Set()) {
+    for (const other of this.#waiters) {
+      if (followers.has(other) || other.instance !== call.instance || !haveCommonKey(call, other)) continue
+
+      other.isFollower = true
+      this.#noteFollowers(other, followers.add(other))
     }
   }
 
@@ -190,7 +197,7 @@ class Referee {
     const isInTime = this.#age(instance.quorumSince) <= SWITCH_MS
     this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
 
-    const hasReason = call.hasRunOut || call.began >= instance.trippedAt || this.#continuesOutage(instance)
+    const hasReason = call.isFollower || call.began >= instance.trippedAt || this.#continuesOutage(instance)
     if (this.#world.isExact) this.#expect(hasReason, `${call.name} does not fall back for a blip`)
   }
 
