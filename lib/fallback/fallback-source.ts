@@ -15,6 +15,7 @@ import { countLiveNodes } from '../errors/votes'
 import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
+import { warnOfSuspiciousKey } from '../lock/suspicious-key'
 import { type LockRequest, parseRequest, type Settings, TIMING, withWait } from '../options/options'
 import { BaseRedlock, type Redlock } from '../redlock'
 import { getAbortReason } from '../runtime/abort-listeners'
@@ -63,6 +64,9 @@ export class FallbackSource implements LockSource {
   }
 
   async acquire(request: LockRequest): Promise<Lease> {
+    // The fallback would give this warning too, but not to the log of this instance.
+    warnOfSuspiciousKey(request.key, this.#emitter)
+
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.holdOptions
     const canFallBack = ticket === undefined && (limit === 1 || this.#fallbackRedlock !== undefined)
