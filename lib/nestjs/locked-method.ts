@@ -189,8 +189,14 @@ function replaceMethod(
   if (typeof installed !== 'function') return
 
   // If a decorator below ours has wrapped the method, the prototype still has the bare one, with metadata of its own.
-  const sharesMetadata = installed === method || Object.prototype.isPrototypeOf.call(installed, method)
-  const value = sharesMetadata ? descriptor.value : imitate(wrap(), installed as Method)
+  const isAncestor = installed === method || Object.prototype.isPrototypeOf.call(installed, method)
+  let value: Method = isAncestor ? descriptor.value : imitate(wrap(), installed as Method)
+
+  // What that wrapper inherits from the bare method, ours must inherit from its locked counterpart, link by link.
+  for (let link = method; isAncestor && link !== installed; value = Object.getPrototypeOf(value)) {
+    link = Object.getPrototypeOf(link)
+    Object.setPrototypeOf(value, imitate(wrap(), link))
+  }
   Object.defineProperty(prototype, property, { value })
 }
 

@@ -1,8 +1,5 @@
 // Our decorators hide nothing from Nest or from other libraries. The tests generate every short stack of other decorators, put
 // ours into each position, and compare the result with that of the same stack without ours.
-//
-// In one arrangement, ours shows more. If a wrapper below it inherits from the method at `target[key]`, ours takes the place of
-// both, so that no decorator above it finds an unlocked method. Neither of the two then hides the metadata of the other.
 
 import { strict as assert } from 'node:assert'
 import { test } from 'node:test'
@@ -60,6 +57,13 @@ const others: Record<string, Other> = {
   'wraps and copies own metadata': copying(Reflect.getOwnMetadataKeys),
   'wraps and copies all metadata': copying(Reflect.getMetadataKeys),
   'wraps and inherits': wrapping(Object.setPrototypeOf),
+  'wraps in a proxy and copies': () => (_target, _property, descriptor) => {
+    const method: Method = descriptor.value
+    descriptor.value = new Proxy(method, {})
+    for (const key of Reflect.getMetadataKeys(method)) {
+      Reflect.defineMetadata(key, Reflect.getMetadata(key, method), descriptor.value)
+    }
+  },
   'wraps target[key]': (metadata) => (target, property, descriptor) => {
     descriptor.value = Reflect.get(target, property)
     copying(Reflect.getMetadataKeys)(metadata)(target, property, descriptor)
@@ -99,25 +103,6 @@ function createMetadata(tag: string): Decorator {
     },
   }
   return applyDecorators(Post(':id'), SetMetadata('role', tag), UseGuards(guard), UsePipes(pipe), UseFilters(filter))
-}
-
-interface Reply {
-  status: number
-  guards: string | null
-  body: string
-}
-
-/**
- * Each guard and pipe that has run for `expected` has run too, and a filter that was there still is. So is a role, unless
- * the user has it deleted, which the other wrapper may have kept from working.
- */
-function assertHasAll(actual: Reply, expected: Reply, order: string): void {
-  const listTraces = ({ guards, body }: Reply): string[] =>
-    `${guards} ${body}`.match(/#\d saw|the role #|pipe #\d|"filter"/g) ?? []
-
-  const isDeleted = (trace: string) => trace === 'the role #' && order.endsWith('deletes the role')
-  const missing = listTraces(expected).filter((trace) => !listTraces(actual).includes(trace) && !isDeleted(trace))
-  assert.deepEqual({ order, missing }, { order, missing: [] })
 }
 
 const ours = [
@@ -165,7 +150,7 @@ for (const { name, maxLength, locks, create } of ours) {
     await app.listen(0, '127.0.0.1')
     const url = await app.getUrl()
 
-    async function request(path: string): Promise<Reply> {
+    async function request(path: string) {
       const response = await fetch(`${url}/${path}/7`, { method: 'POST' })
       const body = (await response.text()).replace(path, '')
       return { status: response.status, guards: response.headers.get('Guards'), body }
@@ -178,13 +163,8 @@ for (const { name, maxLength, locks, create } of ours) {
 
       for (const [position, path] of variants.entries()) {
         const order = insert(stack, position, name).join(', then ')
-        const actual = await request(path)
-
-        const isOverHeir = stack.slice(0, position).includes('wraps and inherits')
-        const mayShowMore = locks && isOverHeir && stack.slice(position).some((other) => other.endsWith('target[key]'))
-        if (mayShowMore) assertHasAll(actual, expected, order)
-        else assert.deepEqual({ order, ...actual }, { order, ...expected })
-        assert.equal(lockedPaths.has(path), locks && actual.status !== 404, order)
+        assert.deepEqual({ order, ...(await request(path)) }, { order, ...expected })
+        assert.equal(lockedPaths.has(path), locks && expected.status !== 404, order)
       }
     }
     assert.ok(guardedCount > stacks.length / 3, `only ${guardedCount} of ${stacks.length} stacks have a guard`)
