@@ -110,7 +110,7 @@ export function warnOfSlowTicks(container: ModulesContainer, name: string, warn:
   const check = () => {
     const jobs = [...new Set(listTicks(container, name).map(({ where }) => where))].join(' and ')
     if (jobs === '') return
-    callListener('logger', () => warn(`the shutdown waits for ${jobs} to end, for up to twice the shutdownTimeout`))
+    callListener('logger', () => warn(`the shutdown waits for ${jobs} to end`))
   }
   return systemClock.after(SLOW_SHUTDOWN_MS, check, { unref: true })
 }

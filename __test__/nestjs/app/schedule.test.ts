@@ -304,9 +304,7 @@ test('a shutdown that has waited a second for a job names it in one line of the 
   await waitFor(() => listLines().length > 0)
   ends.slow.resolve()
   await closed
-  assert.deepEqual(listLines(), [
-    'warn [Redlock] the shutdown waits for Reports.slow to end, for up to twice the shutdownTimeout',
-  ])
+  assert.deepEqual(listLines(), ['warn [Redlock] the shutdown waits for Reports.slow to end'])
 })
 
 test('a tick that waits for Redis logs no error at shutdown, but does if only the Redlock is closed', async (t) => {
