@@ -2,7 +2,7 @@
 // ours into each position, and compare the result with that of the same stack without ours.
 
 import { strict as assert } from 'node:assert'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import {
   type ArgumentsHost,
   applyDecorators,
@@ -23,6 +23,8 @@ import { NestFactory, Reflector } from '@nestjs/core'
 import { currentLock, RedlockModule, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { DistributedCron } from 'quorlock/nestjs/schedule'
 import { memory, moduleOf, start } from './support.js'
+
+const STACKS_PER_APPLICATION = 40
 
 type Method = (...args: unknown[]) => unknown
 type Decorator = (target: object, property: string, descriptor: PropertyDescriptor) => unknown
@@ -116,66 +118,78 @@ const ours = [
   },
 ]
 
-for (const { name, maxLength, locks, create } of ours) {
-  test(`a route has the same guards, roles, pipes and filters with ${name} at any place among other decorators`, async (t) => {
-    const controllers: Type[] = []
-    const lockedPaths = new Set<unknown>()
+/** Compares each stack with its variants in one application, and resolves with the number of stacks that have a guard. */
+async function compareStacks(t: TestContext, group: string[][], { name, locks, create }: (typeof ours)[number]) {
+  const controllers: Type[] = []
+  const lockedPaths = new Set<unknown>()
 
-    /** Returns the path of a new controller. Without a `position`, it lacks our decorator. */
-    function addController(stack: string[], position?: number): string {
-      const path = `c${controllers.length}`
-      class Generated {
-        async handle(@Param('id') id: string) {
-          lockedPaths.add(currentLock()?.key)
-          throw new HttpException(id, 400)
-        }
+  /** Returns the path of a new controller. Without a `position`, it lacks our decorator. */
+  function addController(stack: string[], position?: number): string {
+    const path = `c${controllers.length}`
+    class Generated {
+      async handle(@Param('id') id: string) {
+        lockedPaths.add(currentLock()?.key)
+        throw new HttpException(id, 400)
       }
-
-      const decorators = stack.map((other, index) => others[other](createMetadata(`#${index}`)))
-      decorate(Generated, position === undefined ? decorators : insert(decorators, position, create(path) as Decorator))
-      Controller(path)(Generated)
-      controllers.push(Generated)
-      return path
     }
 
-    const stacks = listStacks(maxLength).map((stack) => ({
-      stack,
-      control: addController(stack),
-      variants: Array.from({ length: stack.length + 1 }, (_, position) => addController(stack, position)),
-    }))
+    const decorators = stack.map((other, index) => others[other](createMetadata(`#${index}`)))
+    decorate(Generated, position === undefined ? decorators : insert(decorators, position, create(path) as Decorator))
+    Controller(path)(Generated)
+    controllers.push(Generated)
+    return path
+  }
 
-    const module = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers })
-    const app = await NestFactory.create(module, { logger: false, abortOnError: false })
-    t.after(() => app.close())
-    await app.listen(0, '127.0.0.1')
-    const url = await app.getUrl()
+  const stacks = group.map((stack) => ({
+    stack,
+    control: addController(stack),
+    variants: Array.from({ length: stack.length + 1 }, (_, position) => addController(stack, position)),
+  }))
 
-    async function request(path: string) {
-      const response = await fetch(`${url}/${path}/7`, { method: 'POST' })
-      const body = (await response.text()).replace(path, '')
-      return { status: response.status, guards: response.headers.get('Guards'), body }
+  const module = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers })
+  const app = await NestFactory.create(module, { logger: false, abortOnError: false })
+  t.after(() => app.close())
+  await app.listen(0, '127.0.0.1')
+  const url = await app.getUrl()
+
+  async function request(path: string) {
+    const response = await fetch(`${url}/${path}/7`, { method: 'POST' })
+    const body = (await response.text()).replace(path, '')
+    return { status: response.status, guards: response.headers.get('Guards'), body }
+  }
+
+  let guardedCount = 0
+  for (const { stack, control, variants } of stacks) {
+    const expected = await request(control)
+    if (expected.guards !== null) guardedCount += 1
+
+    for (const [position, path] of variants.entries()) {
+      const order = insert(stack, position, name).join(', then ')
+      assert.deepEqual({ order, ...(await request(path)) }, { order, ...expected })
+      assert.equal(lockedPaths.has(path), locks && expected.status !== 404, order)
     }
+  }
+  return guardedCount
+}
 
+for (const decorator of ours) {
+  test(`a route has the same guards, roles, pipes and filters with ${decorator.name} at any place among other decorators`, async (t) => {
+    const stacks = listStacks(decorator.maxLength)
+
+    // Express tries its routes one after the other, so a single application would be slow.
     let guardedCount = 0
-    for (const { stack, control, variants } of stacks) {
-      const expected = await request(control)
-      if (expected.guards !== null) guardedCount += 1
-
-      for (const [position, path] of variants.entries()) {
-        const order = insert(stack, position, name).join(', then ')
-        assert.deepEqual({ order, ...(await request(path)) }, { order, ...expected })
-        assert.equal(lockedPaths.has(path), locks && expected.status !== 404, order)
-      }
+    for (let first = 0; first < stacks.length; first += STACKS_PER_APPLICATION) {
+      guardedCount += await compareStacks(t, stacks.slice(first, first + STACKS_PER_APPLICATION), decorator)
     }
     assert.ok(guardedCount > stacks.length / 3, `only ${guardedCount} of ${stacks.length} stacks have a guard`)
   })
 }
 
-for (const { name, create } of ours.filter(({ locks }) => locks)) {
+for (const { name, maxLength, create } of ours.filter(({ locks }) => locks)) {
   test(`a decorator that registers a handler gets the locked method from any place above ${name}`, async (t) => {
     const handlers: { order: string; handler: Method; provider: Type }[] = []
 
-    for (const stack of listStacks(3)) {
+    for (const stack of listStacks(maxLength)) {
       for (let position = 0; position <= stack.length; position += 1) {
         class Generated {
           async handle() {
