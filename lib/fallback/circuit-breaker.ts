@@ -22,8 +22,8 @@ type State =
   /** An outage has begun, which may be no more than a blip. */
   | 'failing'
   /**
-   * The same, but a call's wait has already ended in it, so new calls use the fallback. Those that were waiting for other
-   * keys stay at the nodes, because a blip would otherwise give each of their keys a second holder.
+   * The same, but a call's wait has already ended in it, so new calls use the fallback. Those that were waiting for
+   * unrelated keys stay at the nodes, because a blip would otherwise give each of their keys a second holder.
    */
   | 'tripped'
   /** All calls wait at the fallback. */

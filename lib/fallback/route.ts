@@ -8,6 +8,8 @@ import type { LockKey } from '../types'
 
 interface Waiter {
   readonly key: LockKey
+  /** Counts up in the order of arrival. */
+  readonly number: number
   readonly withdrawal: Withdrawal
   /** Resolves once the call has its outcome, or has been withdrawn from where it waited. */
   readonly attempt: Promise<void>
@@ -45,8 +47,9 @@ export class Route {
   #hasEnded = false
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
-  /** How many waiters each key has. Null until somebody asks, so that calls pay for it only during an outage. */
-  #counts: Map<string, number> | null = null
+  #arrivalCount = 0
+  /** Null until somebody asks, so that calls pay for it only during an outage. */
+  #waitersByKey: Map<string, Set<Waiter>> | null = null
 
   constructor(outage: QuorumUnavailableError | null) {
     this.outage = outage
@@ -73,7 +76,7 @@ export class Route {
       }
 
       const attempt = ask({ ...request, signal }).then(onGrant, onError)
-      const waiter = { key: request.key, withdrawal, attempt, move: () => resolve(null) }
+      const waiter = { key: request.key, number: this.#arrivalCount++, withdrawal, attempt, move: () => resolve(null) }
       this.#add(waiter)
 
       // `ask` may run a user's listener, whose own call can end this route.
@@ -82,11 +85,7 @@ export class Route {
   }
 
   hasWaiterFor(key: LockKey): boolean {
-    if (this.#counts === null) {
-      this.#counts = new Map()
-      for (const waiter of this.#waiters) this.#count(waiter, 1)
-    }
-    return [key].flat().some((one) => this.#counts?.has(one))
+    return [key].flat().some((one) => this.#getWaitersByKey().has(one))
   }
 
   /** Moves all waiters on, but not before an `earlierMove` is over. Resolves once they have moved. */
@@ -97,37 +96,51 @@ export class Route {
 
   /** Like `end`, but only for the waiters for `key`. If one of them has further keys, the waiters for those move too. */
   endFor(key: LockKey, earlierMove: Promise<void> | null): Promise<void> {
-    const keys = new Set([key].flat())
-    const isConcerned = (waiter: Waiter) => [waiter.key].flat().some((one) => keys.has(one))
+    const waiters: Waiter[] = []
 
-    let waiters: Waiter[] = []
-    for (let knownCount = 0; knownCount < keys.size; ) {
-      knownCount = keys.size
-      waiters = [...this.#waiters].filter(isConcerned)
-      for (const one of waiters.flatMap((waiter) => waiter.key)) keys.add(one)
+    // The set grows during the loop.
+    const keys = new Set([key].flat())
+    for (const one of keys) {
+      for (const waiter of this.#getWaitersByKey().get(one) ?? []) {
+        this.#remove(waiter)
+        waiters.push(waiter)
+        for (const further of [waiter.key].flat()) keys.add(further)
+      }
     }
+
+    waiters.sort((one, other) => one.number - other.number)
     return moveTogether(waiters, earlierMove)
+  }
+
+  #getWaitersByKey(): Map<string, Set<Waiter>> {
+    if (this.#waitersByKey === null) {
+      this.#waitersByKey = new Map()
+      for (const waiter of this.#waiters) addToIndex(this.#waitersByKey, waiter)
+    }
+    return this.#waitersByKey
   }
 
   #add(waiter: Waiter): void {
     this.#waiters.add(waiter)
-    this.#count(waiter, 1)
+    if (this.#waitersByKey !== null) addToIndex(this.#waitersByKey, waiter)
   }
 
   #remove(waiter: Waiter): void {
     this.#waiters.delete(waiter)
-    this.#count(waiter, -1)
-    if (this.isEmpty) this.#counts = null
+    if (this.#waitersByKey !== null) removeFromIndex(this.#waitersByKey, waiter)
+    if (this.isEmpty) this.#waitersByKey = null
   }
+}
 
-  #count({ key }: Waiter, change: number): void {
-    if (this.#counts === null) return
+function addToIndex(waitersByKey: Map<string, Set<Waiter>>, waiter: Waiter): void {
+  for (const key of [waiter.key].flat()) waitersByKey.set(key, (waitersByKey.get(key) ?? new Set<Waiter>()).add(waiter))
+}
 
-    for (const one of [key].flat()) {
-      const count = (this.#counts.get(one) ?? 0) + change
-      if (count === 0) this.#counts.delete(one)
-      else this.#counts.set(one, count)
-    }
+function removeFromIndex(waitersByKey: Map<string, Set<Waiter>>, waiter: Waiter): void {
+  for (const key of [waiter.key].flat()) {
+    const waiters = waitersByKey.get(key)
+    waiters?.delete(waiter)
+    if (waiters?.size === 0) waitersByKey.delete(key)
   }
 }
 
