@@ -33,6 +33,7 @@ export class FallbackSource implements LockSource {
   readonly #redis: RedisSource
   readonly #settings: Settings
   readonly #emitter: Emitter
+  readonly #primaryEmitter: Emitter
 
   readonly #breakers = new Map<Partition, CircuitBreaker>()
   /** Whether a call has fallen back, and no quorum has voted since or some partition is still out. */
@@ -52,6 +53,7 @@ export class FallbackSource implements LockSource {
     this.#redis = redis
     this.#settings = settings
     this.#emitter = emitter
+    this.#primaryEmitter = primaryEmitter
 
     for (const partition of redis.partitions) {
       this.#breakers.set(partition, new CircuitBreaker(source, partition, settings.clock))
@@ -64,8 +66,8 @@ export class FallbackSource implements LockSource {
   }
 
   async acquire(request: LockRequest): Promise<Lease> {
-    // The fallback would give this warning too, but not to the log of this instance.
-    warnOfSuspiciousKey(request.key, this.#emitter)
+    // The fallback would give this warning too, but to neither the log of this instance nor that of its Redlock.
+    warnOfSuspiciousKey(request.key, this.#primaryEmitter)
 
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.holdOptions
