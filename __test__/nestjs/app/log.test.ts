@@ -103,39 +103,45 @@ test('the Redis password appears neither in the log nor in the providers of Redl
   assert.doesNotMatch(logger.lines.join(), /geheim/)
 })
 
-test('RedlockModule logs once when it switches to the fallback and once when Redis recovers, but not for each call in between', async (t) => {
-  const nodes = await servers(t)
-  const logger = new Recorder()
-  const urls = nodes.map(({ url }) => url)
-  const module = RedlockModule.forRoot({
-    nodes: urls,
-    ...PATIENT,
-    nodeTimeout: 100,
-    fallback: 'local',
-    logger,
+// While nodes hang, calls go straight to the fallback. While they refuse locks, each call fails on them first.
+const OUTAGES = {
+  hang: { code: 'TIMEOUT', begin: (node: Server) => node.pause(), end: (node: Server) => node.resume() },
+  'are out of memory': {
+    code: 'OOM',
+    begin: (node: Server) => node.command('CONFIG', 'SET', 'maxmemory', '1'),
+    end: (node: Server) => node.command('CONFIG', 'SET', 'maxmemory', '0'),
+  },
+}
+
+for (const [what, { code, begin, end }] of Object.entries(OUTAGES)) {
+  test(`when nodes ${what}, RedlockModule logs the switch to the fallback and the recovery, but no call in between`, async (t) => {
+    const nodes = await servers(t)
+    const logger = new Recorder()
+    const urls = nodes.map(({ url }) => url)
+    const module = RedlockModule.forRoot({ nodes: urls, ...PATIENT, nodeTimeout: 100, fallback: 'local', logger })
+    const redlock = (await start(t, { imports: [module] })).get(RedlockService, { strict: false })
+    await redlock.connect({ timeout: 60_000 })
+    await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
+    const ours = () => logger.lines.filter((line) => !/ node \S+ is /.test(line))
+    const grantsLock = (degraded: boolean) => async () =>
+      redlock.withLock('lock:a', 5000, (lock) => lock.degraded === degraded)
+
+    const failing = nodes.slice(1)
+    await Promise.all(failing.map(begin))
+    await waitFor(grantsLock(true), { what: 'the fallback gives locks' })
+    // This is long enough for the circuit breaker to look at the nodes again.
+    const until = performance.now() + 1500
+    await waitFor(async () => (await grantsLock(true)()) && performance.now() > until)
+
+    await Promise.all(failing.map(end))
+    await waitFor(grantsLock(false), { what: 'the nodes give locks' })
+    await waitFor(() => ours().length === 2)
+    const voted = `${failing.map(({ port }) => `\\S+:${port} failed: ${code}[^;]*`).join('; ')}$`
+    const began = `^warn \\[Redlock\\] no quorum of nodes, so calls use their fallback from now on: .*${voted}`
+    assert.match(ours()[0] ?? '', new RegExp(began))
+    assert.equal(ours()[1], 'log [Redlock] a quorum of nodes votes again')
   })
-  const redlock = (await start(t, { imports: [module] })).get(RedlockService, { strict: false })
-  await redlock.connect({ timeout: 60_000 })
-  await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
-  const ours = () => logger.lines.filter((line) => !/ node \S+ is /.test(line))
-  const grantsLock = (degraded: boolean) => async () =>
-    redlock.withLock('lock:a', 5000, (lock) => lock.degraded === degraded)
-  for (const node of nodes.slice(1)) node.pause()
-  await waitFor(grantsLock(true), { what: 'the fallback gives locks' })
-  const { timedOut } = redlock.stats()
-  const hasRetriedNodes = async () => (await grantsLock(true)()) && redlock.stats().timedOut > timedOut + 1
-  await waitFor(hasRetriedNodes, { what: 'calls ask the nodes first, once a second' })
-  for (const node of nodes.slice(1)) node.resume()
-  await waitFor(grantsLock(false), { what: 'the nodes give locks' })
-  await waitFor(() => ours().length === 2)
-  const voted = `${nodes
-    .slice(1)
-    .map(({ port }) => `\\S+:${port} failed: TIMEOUT[^;]*`)
-    .join('; ')}$`
-  const began = `^warn \\[Redlock\\] no quorum of nodes, so calls use their fallback from now on: .*${voted}`
-  assert.match(ours()[0] ?? '', new RegExp(began))
-  assert.equal(ours()[1], 'log [Redlock] a quorum of nodes votes again')
-})
+}
 
 test('the first log line explains how to start Redis when localhost refuses the connection', async (t) => {
   const logger = new Recorder()
