@@ -76,7 +76,7 @@ module.exports = (backend) => {
   })
 
   test('the key and the set of its readers last as long as the longest reader, whichever came first', async (t) => {
-    const redlock = await connectAllNodes(t, backend.nodes)
+    const redlock = await connectAllNodes(t, backend.nodes, { fencing: false })
 
     for (const ttls of [
       [20_000, 60_000],
