@@ -13,8 +13,8 @@ import { getApplicationState } from './shared-state'
 /** Follows the name of a job's method in the name of the method that the scheduler calls. */
 export const TICK_SUFFIX = ' (tick)'
 
-/** Where `@Cron` stores its options. Before version 12, the scheduler silently drops one of two jobs with one name. */
-const CRON_OPTIONS_METADATA = 'SCHEDULE_CRON_OPTIONS'
+/** The decorators that `@DistributedCron` takes the place of, and the metadata in which each stores its options. */
+const SCHEDULE_METADATA = { '@Cron': 'SCHEDULE_CRON_OPTIONS', '@Interval': 'SCHEDULE_INTERVAL_OPTIONS' }
 
 /** A shutdown that has waited this long for a job says so, because it may be killed before it can log anything else. */
 const SLOW_SHUTDOWN_MS = 1000
@@ -37,11 +37,16 @@ export function validateJobs(container: ModulesContainer): void {
         )
       }
 
-      if (listCronMethods(provider).some(({ method }) => method === property)) {
-        const hint = 'Remove @Cron, or use two methods if you want both schedules'
-        throw new Error(`${decorator} on ${where}: the method also has @Cron, which runs it on every instance. ${hint}`)
+      for (const [kept, metadataKey] of Object.entries(SCHEDULE_METADATA)) {
+        if (listScheduledMethods(provider, metadataKey).some(({ method }) => method === property)) {
+          const hint = `Remove ${kept}, or use two methods if you want both schedules`
+          throw new Error(
+            `${decorator} on ${where}: the method also has ${kept}, which runs it on every instance. ${hint}`,
+          )
+        }
       }
 
+      // Before version 12, the scheduler silently drops one of two jobs with one name.
       const namesakes = providers.flatMap((other) => findCronMethods(other, name))
       if (namesakes.length > 1) {
         const hint = 'Give each job its own name, and provide its class only once'
@@ -58,7 +63,7 @@ function getJobs(provider: InstanceWrapper): Job[] {
 
 /** Names the methods of a provider that the scheduler registers under this name. */
 function findCronMethods(provider: InstanceWrapper, name: string): string[] {
-  return listCronMethods(provider)
+  return listScheduledMethods(provider, SCHEDULE_METADATA['@Cron'])
     .filter(({ options }) => options.name === name)
     .map(({ type, method }) => {
       const shown = method.replace(TICK_SUFFIX, '')
@@ -66,16 +71,13 @@ function findCronMethods(provider: InstanceWrapper, name: string): string[] {
     })
 }
 
-/** The methods that the scheduler registers, whether with our decorator or not. Like the scheduler, it calls no getter. */
-function listCronMethods(provider: InstanceWrapper) {
+/** The methods with this metadata of the scheduler, including the ticks of our jobs. Like the scheduler, it calls no getter. */
+function listScheduledMethods(provider: InstanceWrapper, metadataKey: string) {
   const prototype = getPrototype(provider)
   if (!prototype) return []
 
   return new MetadataScanner().getAllMethodNames(prototype).flatMap((method) => {
-    const options: { name?: string } | undefined = Reflect.getMetadata(
-      CRON_OPTIONS_METADATA,
-      Reflect.get(prototype, method),
-    )
+    const options: { name?: string } | undefined = Reflect.getMetadata(metadataKey, Reflect.get(prototype, method))
     return options === undefined ? [] : [{ type: prototype.constructor, method, options }]
   })
 }

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Inject, mixin, type Provider } from '@nestjs/common'
 import { NestFactory, REQUEST } from '@nestjs/core'
-import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule'
 import { Test } from '@nestjs/testing'
 import { type AcquireMessage, type Lock, Redlock } from 'quorlock'
 import { currentLock, getRedlockToken, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
@@ -377,31 +377,48 @@ test('an application refuses to start if a job is request-scoped, lacks its Redl
   await assert.rejects(initWith(t, Hourly), /ttl of Hourly\.send must be .* 60000 \(maxTtl\)/)
 })
 
-test('an application refuses to start if a job has kept its @Cron, wherever that stands', async (t) => {
-  class Above {
-    @Cron(DAILY)
-    @DistributedCron(DAILY, { name: 'report' })
-    run() {}
-  }
-  class BelowLock {
-    @DistributedCron(DAILY, { name: 'report' })
-    @WithLock('lock:report')
-    @Cron(DAILY, { name: 'report' })
-    async run() {}
-  }
-  for (const provider of [Above, BelowLock]) {
-    await assert.rejects(initWith(t, provider), /\.run: the method also has @Cron, .* Remove @Cron, or use two methods/)
-  }
+const SCHEDULES_OF_EVERY_INSTANCE = {
+  '@Cron': (name?: string) => Cron(DAILY, name === undefined ? {} : { name }),
+  '@Interval': (name?: string) => (name === undefined ? Interval(60_000) : Interval(name, 60_000)),
+}
 
-  class Plain {
-    @Cron(DAILY)
-    run() {}
+for (const [kept, Schedule] of Object.entries(SCHEDULES_OF_EVERY_INSTANCE)) {
+  test(`an application refuses to start if a job has kept its ${kept}, wherever that stands`, async (t) => {
+    class Above {
+      @Schedule()
+      @DistributedCron(DAILY, { name: 'report' })
+      run() {}
+    }
+    class BelowLock {
+      @DistributedCron(DAILY, { name: 'report' })
+      @WithLock('lock:report')
+      @Schedule('report')
+      async run() {}
+    }
+    const message = new RegExp(`\\.run: the method also has ${kept}, .* Remove ${kept}, or use two methods`)
+    for (const provider of [Above, BelowLock]) await assert.rejects(initWith(t, provider), message)
+
+    class Plain {
+      @Schedule()
+      run() {}
+    }
+    class Replacing extends Plain {
+      @DistributedCron(DAILY, { name: 'report' })
+      override run() {}
+    }
+    await initWith(t, Plain, Replacing)
+  })
+}
+
+test('a job may also have @Timeout, or share its class and name with an @Interval', async (t) => {
+  class Prices {
+    @Timeout(0)
+    @DistributedCron(DAILY, { name: 'prices' })
+    download() {}
+    @Interval('prices', 60_000)
+    refreshCache() {}
   }
-  class Replacing extends Plain {
-    @DistributedCron(DAILY, { name: 'report' })
-    override run() {}
-  }
-  await initWith(t, Plain, Replacing)
+  await initWith(t, Prices)
 })
 
 test('an application refuses to start if two jobs have one name, even by inheritance, from factories or with @Cron', async (t) => {

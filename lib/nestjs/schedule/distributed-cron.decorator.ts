@@ -68,8 +68,8 @@ export interface JobDecorator extends Composable {
  * The method itself does not change, so its other decorators see only real runs, and your own calls take no lock. During a
  * tick, `currentLock()` returns the job's lock.
  *
- * The application does not start if two jobs have the same name, if the method also has `@Cron`, or if the class needs a
- * request-scoped provider.
+ * The application does not start if two jobs have the same name, if the method also has `@Cron` or `@Interval`, or if the
+ * class needs a request-scoped provider.
  *
  * @param cronTime A cron expression, or the date of a single run.
  * @throws {TypeError | RangeError} When the class is declared, if the name or another option of ours is invalid.
