@@ -12,7 +12,8 @@
 //   }
 
 import { createRequire } from 'node:module'
-import { pathToFileURL } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
+import { Child } from '../../../testbed/child.js'
 import { PATIENT } from '../../helpers/timeouts.js'
 
 const [, , file, driverFile, name] = process.argv
@@ -28,6 +29,9 @@ const tools = {
   /** Imports another sample of the page, such as `./orders.service.js`. */
   load: (specifier) => import(new URL(specifier, pathToFileURL(file)).href),
   startApp,
+  /** Runs the sample in another process, with this function of another driver, and returns its `Child`. */
+  startChild: (driverUrl, name, env) =>
+    new Child(fileURLToPath(import.meta.url), { args: [file, fileURLToPath(driverUrl), name], env }),
 }
 
 const sample = await import(pathToFileURL(file).href)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { waitFor } from '../../../../../testbed/wait.js'
+import { waitFor, withTimeout } from '../../../../../testbed/wait.js'
 
 /** Replaces the logger of a service, and returns the list of its lines. */
 function recordLog(service, lines = []) {
@@ -30,20 +30,22 @@ export default {
     assert.deepEqual(lines, ['Sending the digest'])
   },
 
-  'src/import.service.ts': async ({ ImportService }, { startApp, require }) => {
-    const { ScheduleModule, SchedulerRegistry } = require('@nestjs/schedule')
-    const app = await startApp({ imports: [ScheduleModule.forRoot()], providers: [ImportService] })
-    const redlock = app.get(require('quorlock/nestjs').RedlockService)
-    const holdsLock = () => redlock.heldLocks().some(({ key }) => key === 'lock:job:import')
+  'src/import.service.ts': async (_sample, { startChild }) => {
+    const driver = new URL('../../fixtures/signalled-job.mjs', import.meta.url)
 
-    const job = app.get(SchedulerRegistry).getCronJob('import')
-    job.setTime(new job.cronTime.constructor(new Date(Date.now() + 3_600_001)))
-    job.fireOnTick()
-    await waitFor(holdsLock)
-
-    process.kill(process.pid, 'SIGTERM')
-    await waitFor(() => !holdsLock())
-    assert.equal(process.listenerCount('SIGTERM'), 0, 'Nest ends the process by sending the signal again')
+    // The application's hook prints whether the job still held its lock.
+    for (const [moment, signal, stdout] of [
+      ['between two runs', 'SIGTERM', 'held: 0\n'],
+      ['while the tick is claimed', 'SIGTERM', 'held: 0\n'],
+      ['during a run', 'SIGTERM', 'held: 0\n'],
+      ['during a run', 'SIGINT', 'held: 0\n'],
+      ['without shutdown hooks', 'SIGTERM', ''],
+    ]) {
+      const what = `${signal} ${moment}`
+      const child = startChild(driver, moment, { QUORLOCK_TEST_SIGNAL: signal })
+      const end = await withTimeout(60_000, child.ended, what)
+      assert.deepEqual([end.signal, end.stdout], [signal, stdout], `${what}: ${JSON.stringify(end)}`)
+    }
   },
 
   'src/stock.service.ts': async ({ StockService }, { startApp }) => {
