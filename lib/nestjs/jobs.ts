@@ -37,11 +37,11 @@ export function validateJobs(container: ModulesContainer): void {
         )
       }
 
-      for (const [kept, metadataKey] of Object.entries(SCHEDULE_METADATA)) {
+      for (const [keptDecorator, metadataKey] of Object.entries(SCHEDULE_METADATA)) {
         if (listScheduledMethods(provider, metadataKey).some(({ method }) => method === property)) {
-          const hint = `Remove ${kept}, or use two methods if you want both schedules`
+          const hint = `Remove ${keptDecorator}, or use two methods if you want both schedules`
           throw new Error(
-            `${decorator} on ${where}: the method also has ${kept}, which runs it on every instance. ${hint}`,
+            `${decorator} on ${where}: the method also has ${keptDecorator}, which runs it on every instance. ${hint}`,
           )
         }
       }
