@@ -33,12 +33,12 @@ export default {
   'src/import.service.ts': async (_sample, { startChild }) => {
     const driver = new URL('../../fixtures/signalled-job.mjs', import.meta.url)
 
-    // The application's hook prints whether the job still held its lock.
+    // The child prints the outcome of a tick, and its shutdown hook whether the job still held its lock.
     for (const [moment, signal, stdout] of [
       ['between two runs', 'SIGTERM', 'held: 0\n'],
-      ['while the tick is claimed', 'SIGTERM', 'held: 0\n'],
-      ['during a run', 'SIGTERM', 'held: 0\n'],
-      ['during a run', 'SIGINT', 'held: 0\n'],
+      ['while the tick is claimed', 'SIGTERM', 'acquired\nheld: 0\n'],
+      ['during a run', 'SIGTERM', 'acquired\nheld: 0\n'],
+      ['during a run', 'SIGINT', 'acquired\nheld: 0\n'],
       ['without shutdown hooks', 'SIGTERM', ''],
     ]) {
       const what = `${signal} ${moment}`
