@@ -185,7 +185,8 @@ export interface NodeStats {
   /**
    * - `connecting`: the client is still connecting to the node.
    * - `up`: the node votes.
-   * - `down`: the node cannot be reached or used, or replies later than {@link RedlockOptions.nodeTimeout}.
+   * - `down`: the node cannot be reached or used, or has left a request unanswered for
+   *   {@link RedlockOptions.nodeTimeout} and has not caught up yet.
    * - `quarantined`: the node may lack locks that are held, so its vote does not count in full yet. See
    *   {@link RedlockOptions.restartGuard}.
    * - `refusing`: the node replies but grants no locks, for example because it is out of memory.

@@ -134,18 +134,14 @@ test('a call that probes the recovered nodes tries again if the event loop is bl
   assert.equal(await call, 'done')
 })
 
-test('nodes whose replies are always too late do not seem to recover with each reply, so calls do not wait for them anew', async (t) => {
-  overrideTiming(t, { fallbackAfter: 600_000, recoveredAfter: 0 })
+test('if the replies of the nodes are always too late, a call falls back when its wait ends, and later calls return', async (t) => {
+  overrideTiming(t, { fallbackAfter: 600_000 })
   const proxies = await startProxies(t, cluster)
   const redlock = await connectAllNodes(t, getUrls(proxies), { fallback: 'local', nodeTimeout: 250 })
-  for (const proxy of proxies) proxy.toClient.delay(600)
-  await waitFor(() => fallsBack(redlock, { wait: 0 }).catch(() => false))
-  await waitFor(() => fallsBack(redlock, { wait: 0 }).then(() => !redlock.stats().hasQuorum))
 
-  await sleep(1500) // time for two late replies
-  assert.equal(await withTimeout(20_000, fallsBack(redlock, { wait: 600_000 }), 'the switch to the fallback'), true)
+  for (const proxy of proxies) proxy.toClient.delay(600)
+  assert.equal(await fallsBack(redlock, { wait: 3000 }), true)
 
   for (const proxy of proxies) proxy.toClient.pass()
-  await waitFor(() => redlock.stats().hasQuorum)
   await waitForLockFromNodes(redlock)
 })

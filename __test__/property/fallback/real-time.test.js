@@ -27,9 +27,6 @@ const setFull = ({ server }, isFull) => server.command('CONFIG', 'SET', 'maxmemo
  */
 const FAULTS = {
   hang: { set: ({ proxy }, isOn) => (isOn ? proxy.toClient.hold() : proxy.toClient.pass()) },
-  'reply too late': {
-    set: ({ proxy }, isOn) => (isOn ? proxy.toClient.delay(NODE_TIMEOUT + 100) : proxy.toClient.pass()),
-  },
   'reply with an unknown error': { set: ({ errors }, isOn) => errors.failWith(() => isOn && 'upstream failure') },
   'are full': { set: setFull, affectsAll: true },
   // Nothing but a call can then find out that the fault has ended, and later calls may overtake that one.

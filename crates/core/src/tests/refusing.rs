@@ -1,4 +1,4 @@
-//! Nodes that are reachable but grant no locks, for example because they are out of memory or always late.
+//! Nodes that are reachable but reject all writes, for example because they are out of memory or read-only.
 
 use std::time::Duration;
 
@@ -397,59 +397,14 @@ fn the_error_of_a_connection_that_has_ended_is_no_refusal() {
     assert_eq!(fixture.state_of(2), NodeState::Up);
 }
 
-impl Fixture {
-    /// Lets the node time out, and then catch up with its requests.
-    fn reply_late(&mut self, node: usize) {
-        let timeout = NodeStatus::Down(NodeError::new(NodeErrorKind::Timeout, "no answer"));
-        self.step(EngineInput::NodeStatusChanged { node, status: timeout });
-        self.deliver(node);
-        self.step(EngineInput::NodeStatusChanged { node, status: NodeStatus::Recovered });
-    }
-}
-
 #[test]
-fn nodes_that_always_reply_too_late_stay_down_until_they_reply_in_time_even_without_a_call() {
+fn a_node_that_has_caught_up_after_a_timeout_is_up_again_and_gets_no_probe() {
     let mut fixture = Fixture::without_pending_changes();
-    for _ in 0..10 {
-        [0, 1].into_iter().for_each(|node| fixture.reply_late(node));
-        assert!(!fixture.engine.can_grant_locks(fixture.now));
+    for status in [NodeStatus::Down(NodeError::timeout()), NodeStatus::Recovered] {
+        fixture.step(EngineInput::NodeStatusChanged { node: 2, status });
     }
+
     let changes: Vec<_> = std::iter::from_fn(|| fixture.next_node_change()).collect();
-    assert_eq!(changes, [(0, NodeState::Down), (1, NodeState::Down)]);
-
-    fixture.deliver(0);
-    assert!(fixture.engine.can_grant_locks(fixture.now));
-    assert_eq!(fixture.next_node_change(), Some((0, NodeState::Up)));
-}
-
-#[test]
-fn an_idle_process_that_has_a_quorum_without_a_late_node_probes_it_every_twenty_seconds() {
-    let mut fixture = Fixture::new(3);
-    fixture.reply_late(2);
-    fixture.reply_late(2);
-    assert_eq!(fixture.watch_last_node(ms(19_990), None).len(), 0);
-    assert_eq!(fixture.state_of(2), NodeState::Down);
-
-    assert_eq!(fixture.watch_last_node(ms(60_000), None).len(), 1);
-    assert_eq!(fixture.state_of(2), NodeState::Up);
-}
-
-#[test]
-fn a_late_node_is_probed_as_soon_as_the_quorum_comes_to_depend_on_it() {
-    let mut fixture = Fixture::new(3);
-    fixture.reply_late(2);
-    fixture.reply_late(2);
-
-    fixture.report_down(1);
-    fixture.settle();
-    assert!(fixture.engine.can_grant_locks(fixture.now));
-}
-
-#[test]
-fn a_late_node_is_up_again_even_if_the_acl_denies_its_probe() {
-    let mut fixture = Fixture::new(3);
-    fixture.reply_late(2);
-
-    fixture.fail_requests(2, NodeErrorKind::KeyDenied);
-    assert_eq!(fixture.state_of(2), NodeState::Up);
+    assert_eq!(changes, [(2, NodeState::Down), (2, NodeState::Up)]);
+    assert_eq!(fixture.watch_last_node(ms(60_000), None).len(), 0);
 }

@@ -320,7 +320,7 @@ fn a_node_is_repaired_after_a_reconnect_but_not_after_a_mere_timeout() {
 
     fixture.report_down(0);
     fixture.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Recovered });
-    assert_eq!(fixture.take_commands(0), [Command::Acquire { ttl_ms: 1 }], "only a write probe");
+    assert_eq!(fixture.take_commands(0), []);
 
     fixture.nodes[0].delete("k");
     fixture.report_down(0);
