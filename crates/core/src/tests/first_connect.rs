@@ -113,7 +113,7 @@ fn a_new_call_does_not_overtake_a_call_whose_wait_for_connections_has_just_ended
     let first = fixture.acquire(no_wait());
     (0..2).for_each(|node| fixture.report_up(node));
 
-    fixture.now = fixture.now + fixture.engine.context.config().node_timeout;
+    fixture.now = fixture.now + fixture.engine.context.config().hedge_delay();
     fixture.acquire(no_wait());
     assert_eq!(fixture.run_until_event(first, ms(1000)), ClientEventKind::Granted);
 }
