@@ -283,6 +283,7 @@ impl Simulation {
     pub(crate) fn translate_for_engine(&self, process: usize, mut event: EngineInput) -> Option<EngineInput> {
         if let EngineInput::Reply { node, .. }
         | EngineInput::NodeStatusChanged { node, .. }
+        | EngineInput::Lag { node, .. }
         | EngineInput::Notified { node, .. }
         | EngineInput::Subscribed { node, .. }
         | EngineInput::SubscriptionRefused { node, .. } = &mut event

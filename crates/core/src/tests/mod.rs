@@ -33,6 +33,7 @@ mod repair;
 mod restart;
 mod safety;
 mod semaphore;
+mod slow;
 mod transfer;
 mod votes;
 mod yielding;

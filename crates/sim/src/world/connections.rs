@@ -33,6 +33,7 @@ impl Simulation {
 
         link.is_up = false;
         link.has_timeout_check = false;
+        link.is_lagging = false;
         let was_unresponsive = link.unresponsive_since.take().is_some();
         let in_flight = std::mem::take(&mut link.in_flight);
         self.trace.record(self.now, [3, process as u64, node as u64], || {

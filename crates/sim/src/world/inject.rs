@@ -273,6 +273,7 @@ impl Simulation {
             let link = self.link(process, node);
             link.is_up = false;
             link.in_flight.clear();
+            link.is_lagging = false;
             link.unresponsive_since = None;
             link.has_timeout_check = false;
             link.reconnect_backoff = MIN_RECONNECT_BACKOFF;

@@ -74,6 +74,8 @@ pub(crate) struct Link {
     pub(crate) run: u32,
     /// Oldest first, which is also the order of the replies.
     pub(crate) in_flight: VecDeque<InFlightRequest>,
+    /// Whether a request has been waiting for the hedge delay, while the node still counts as up.
+    pub(crate) is_lagging: bool,
     /// Set while the node counts as down because of a timeout: the time of that timeout, or of the latest reply since.
     pub(crate) unresponsive_since: Option<Instant>,
     /// When the server last refused the subscription, or `None` if it has accepted it.
@@ -102,6 +104,7 @@ impl Link {
             client_epoch: 0,
             run: 0,
             in_flight: VecDeque::new(),
+            is_lagging: false,
             unresponsive_since: None,
             subscription_refused_at: None,
             has_timeout_check: false,

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use quorlock_core::{
-    Command, Config, EngineInput, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind,
-    RoundRule, SharedCommand,
+    Command, EngineInput, NodeError, NodeErrorKind, NodeStatus, Reply, ReplyEnvelope, Request, RequestKind, RoundRule,
+    SharedCommand,
 };
 
 use super::call::mask_from_keys;
@@ -141,7 +141,7 @@ impl Simulation {
         self.schedule(arrival, SimEvent::Request { process, node, epoch, run, sent: now, request });
 
         if !had_timeout_check {
-            let deadline = local_now + self.plan.process_config(process).node_timeout;
+            let deadline = local_now + self.processes[process].config.hedge_delay();
             self.schedule_timeout_check(self.processes[process].clock.time_of(deadline), process, node, epoch);
         }
     }
@@ -247,7 +247,15 @@ impl Simulation {
             self.note_rival(process, request.key_mask, &reply);
         }
 
-        let node_timeout = self.plan.process_config(process).node_timeout;
+        let config = &self.processes[process].config;
+        let (hedge_delay, node_timeout) = (config.hedge_delay(), config.node_timeout);
+        let is_overdue = |limit| oldest_sent_at.is_some_and(|sent_at| local_now >= sent_at + limit);
+
+        if self.link(process, node).is_lagging && !is_overdue(hedge_delay) {
+            self.schedule_timeout_check(now + 1, process, node, epoch);
+            self.set_lagging(process, node, false);
+        }
+
         let link = self.link(process, node);
         if link.unresponsive_since.is_none() {
             return;
@@ -255,8 +263,7 @@ impl Simulation {
 
         // The connection stays open for as long as the server replies, however late. But the node recovers only once no
         // request is overdue.
-        let has_caught_up = oldest_sent_at.is_none_or(|at| local_now.saturating_duration_since(at) < node_timeout);
-        if !has_caught_up {
+        if is_overdue(node_timeout) {
             link.unresponsive_since = Some(local_now);
             return;
         }
@@ -273,12 +280,21 @@ impl Simulation {
         self.schedule(at, SimEvent::CheckTimeout { process, node, epoch });
     }
 
-    /// Detects an unresponsive node in two stages. When the oldest request in flight exceeds `node_timeout`, the node
-    /// is reported as down. If no reply arrives for another `connect_timeout`, the process closes the connection.
+    fn set_lagging(&mut self, process: usize, node: usize, is_lagging: bool) {
+        if std::mem::replace(&mut self.link(process, node).is_lagging, is_lagging) != is_lagging {
+            self.step(process, EngineInput::Lag { node, is_lagging });
+        }
+    }
+
+    /// Detects an unresponsive node in three stages. When the oldest request in flight exceeds the hedge delay, the node is
+    /// reported as lagging, and when it exceeds `node_timeout`, as down. If no reply arrives for another
+    /// `connect_timeout`, the process closes the connection.
     pub(crate) fn check_timeout(&mut self, process: usize, node: usize, epoch: u32) {
         let now = self.now;
         let local_now = self.processes[process].read_clock(now);
-        let Config { node_timeout, connect_timeout, .. } = self.plan.process_config(process);
+        let config = &self.processes[process].config;
+        let (hedge_delay, node_timeout, connect_timeout) =
+            (config.hedge_delay(), config.node_timeout, config.connect_timeout);
 
         let link = self.link(process, node);
         if epoch != link.client_epoch || !link.is_up || now < link.timeout_check_at {
@@ -291,8 +307,14 @@ impl Simulation {
 
         let reply_deadline = oldest_sent_at + node_timeout;
         let next_check = match link.unresponsive_since {
+            _ if local_now < oldest_sent_at + hedge_delay => oldest_sent_at + hedge_delay,
+            None if local_now < reply_deadline => {
+                self.set_lagging(process, node, true);
+                reply_deadline
+            }
             _ if local_now < reply_deadline => reply_deadline,
             None => {
+                link.is_lagging = false;
                 link.unresponsive_since = Some(local_now);
                 self.step(process, EngineInput::NodeStatusChanged { node, status: NodeStatus::Down(timeout_error()) });
                 local_now + connect_timeout
