@@ -66,7 +66,7 @@ impl Acquisition {
             return self.fail(context);
         }
 
-        self.phase = Phase::ReadingHolders { deadline };
+        self.phase = Phase::ReadingHolders { since: context.now(), deadline };
         NextAction::Wait(Some(deadline))
     }
 

@@ -14,7 +14,7 @@
 //!    [admission](crate::queue::admission), which limits the rounds in flight. Usually neither takes any time.
 //! 4. **It runs a [round](crate::redlock::round) of Redlock,** which requests the key from all nodes under a new lock
 //!    id. If a quorum grants the key in time, the call continues at step 7. Otherwise it releases whatever it was
-//!    granted, and reads who holds the key and when it expires.
+//!    granted, and reads who holds the key and when it expires. After a [`split_vote`], it may not wait for every node.
 //! 5. **It enqueues itself in the key's [remote queue](crate::queue::remote),** a sorted set on one of the nodes, and
 //!    sleeps.
 //! 6. **It is notified.** When the holder releases the key, the queue's node publishes a notification to the head of
@@ -54,6 +54,7 @@ mod overtime;
 mod permit;
 mod remote_wait;
 mod shared;
+mod split_vote;
 mod ticket;
 mod waiting;
 
@@ -67,6 +68,7 @@ use self::intent::IntentLock;
 use self::overtime::OvertimeProgress;
 use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
+use self::split_vote::SplitWait;
 use self::waiting::Retries;
 use crate::api::{AcquireFailure, AcquireParams, LocalBlocker};
 use crate::context::{CallContext, EngineContext};
@@ -135,7 +137,7 @@ enum Phase {
     /// it can move. [`Acquisition::sleep_timers`] adds it.
     Sleeping(SleepTimers),
     /// The final round has failed, and the call waits for the nodes to report the holders, which the error will name.
-    ReadingHolders { deadline: Instant },
+    ReadingHolders { since: Instant, deadline: Instant },
     /// The call is between two attempts of its [`overtime`].
     BackingOff { until: Instant },
     /// The call has the lock in this slot, but JavaScript has not accepted it yet.
@@ -184,6 +186,7 @@ pub(crate) struct Acquisition {
 
     remote: RemoteWait,
     retries: Retries,
+    split_wait: SplitWait,
     acceptance: Acceptance,
     variations: Variations,
 }
@@ -220,6 +223,7 @@ impl Acquisition {
             contended: false,
             remote: RemoteWait::new(client, context.now()),
             retries: Retries::default(),
+            split_wait: SplitWait::default(),
             acceptance: Acceptance::new(&params, context.config()),
             variations: Variations { backfill: Backfill::new(&params, context.now()), ..Variations::default() },
             params,
@@ -414,6 +418,7 @@ impl Acquisition {
 
         match self.phase {
             Phase::AwaitingConnection { .. } => self.proceed_if_connected(context),
+            Phase::Voting if self.split_wait.is_cut_short(context.now()) => self.fail_round(context),
             Phase::Voting => {
                 self.round.time_out();
                 self.decide(context)
@@ -440,9 +445,9 @@ impl Acquisition {
         match self.phase {
             // An outage that the call has seen may be over by now. If not, the lost rounds soon empty the window.
             Phase::QueuedLocally | Phase::AwaitingAdmission => self.deadlines.overall(),
-            Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline } => Some(deadline),
+            Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline, .. } => Some(deadline),
             Phase::BackingOff { until } => Some(until),
-            Phase::Voting => Some(self.round.timer()),
+            Phase::Voting => earliest([Some(self.round.timer()), self.split_wait.cut_at()]),
             Phase::Sleeping(_) => self.sleep_timers().next_at(),
             Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
@@ -491,6 +496,7 @@ impl Acquisition {
 
         self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
         self.rounds += 1;
+        self.split_wait.cancel_cut();
         self.variations.tokens = TokenNegotiation::default();
         self.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
         self.phase = Phase::Voting;
@@ -576,7 +582,11 @@ impl Acquisition {
             result = VoteResult::Pending;
         }
 
-        if result != VoteResult::Pending && self.round.was_sent() {
+        if result == VoteResult::Pending {
+            self.limit_split_round(context.common);
+        } else if self.round.was_sent() {
+            self.split_wait.cancel_cut();
+
             let now = context.now();
             let timeout = context.config().round_timeout(self.params.ttl);
             let distance = context.nodes().quorum_min_rtt();
@@ -642,6 +652,8 @@ impl Acquisition {
 
     /// Sleeps after a failed round: in the remote queue if the key is taken, and otherwise until the next poll.
     fn await_next_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.split_wait.on_sleep();
+
         // A call that is no longer eligible stays out of the remote queue: another call of this process has got the
         // lock meanwhile, and may hand it over.
         if self.was_refused() && context.common.local_queues.is_eligible(context.call, &self.queues) {
@@ -659,7 +671,7 @@ impl Acquisition {
         }
 
         let deadline = context.now() + context.config().round_timeout(self.params.ttl);
-        self.phase = Phase::ReadingHolders { deadline };
+        self.phase = Phase::ReadingHolders { since: context.now(), deadline };
         NextAction::Wait(Some(deadline))
     }
 

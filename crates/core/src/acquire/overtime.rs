@@ -14,6 +14,7 @@ use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase, Variations};
 use crate::api::{AcquireFailure, AcquireParams};
 use crate::config::RetryPolicy;
 use crate::context::{CallContext, EngineContext};
+use crate::nodes::mask::NodeMask;
 use crate::redlock::tally::Tally;
 use crate::time::Instant;
 
@@ -42,14 +43,15 @@ impl Acquisition {
         };
 
         let now = context.now();
-        let wait_end = if self.is_blocking() { now } else { self.deadlines.began() };
+        let wait_end = self.wait_end_before_overtime(now);
         let first = OvertimeProgress { began: wait_end, outage_since: None, backoff: FIRST_BACKOFF };
         let mut progress = self.variations.overtime.unwrap_or(first);
         progress.outage_since = is_outage.then(|| progress.outage_since.unwrap_or(wait_end));
 
         let end = progress.began + overtime.undecided;
         let deadline = progress.outage_since.map_or(end, |since| end.min(since + overtime.outage));
-        if now >= deadline {
+        // An attempt that was cut short has counted on another one, even if it has taken long to read the holders.
+        if now >= deadline && self.split_wait.cut_at().is_none() {
             return None;
         }
 
@@ -61,8 +63,20 @@ impl Acquisition {
             variations: Variations { overtime: Some(progress), ..Variations::default() },
             rounds: self.rounds,
             contended: self.contended,
+            split_wait: self.split_wait.for_next_attempt(),
             ..Self::new(params, self.client, context.common)
         })
+    }
+
+    /// When the call's own wait has ended, if its present attempt ends `at` that time.
+    fn wait_end_before_overtime(&self, at: Instant) -> Instant {
+        if self.is_blocking() { at } else { self.deadlines.began() }
+    }
+
+    /// Whether the call gets another attempt if the present one ends `at` that time, without a verdict.
+    pub(super) fn has_overtime_left(&self, at: Instant) -> bool {
+        let began = self.variations.overtime.map_or(self.wait_end_before_overtime(at), |progress| progress.began);
+        self.params.overtime.is_some_and(|overtime| at < began + overtime.undecided)
     }
 
     pub(super) fn is_backing_off(&self) -> bool {
@@ -98,9 +112,27 @@ impl Acquisition {
         self.needs_named_holder() && !self.is_blocking() && may_know_holder && context.nodes().is_reachable(node)
     }
 
-    /// Whether a witness has yet to reply, and the verdict depends on it.
-    pub(super) fn awaits_witness(&self, context: &EngineContext, tally: &Tally) -> bool {
-        let is_awaited = |node| self.is_witness(context, node) && tally.votes()[node].holders.is_none();
-        (0..self.round.tally().votes().len()).any(is_awaited) && !self.has_verdict(context, tally)
+    /// The witnesses that have yet to reply, if the verdict depends on them.
+    pub(super) fn awaited_witnesses(&self, context: &EngineContext, tally: &Tally) -> NodeMask {
+        if self.has_verdict(context, tally) {
+            return NodeMask::default();
+        }
+        tally.nodes(|vote| vote.holders.is_none()).iter().filter(|node| self.is_witness(context, *node)).collect()
+    }
+
+    /// If the nodes that have voted name no holder between them, the call waits for the other witnesses only as long as it
+    /// would for their votes in a [split round](super::split_vote).
+    pub(super) fn limit_wait_for_witnesses(&mut self, context: &EngineContext) {
+        let Phase::ReadingHolders { since, deadline } = self.phase else { return };
+        let Some(tally) = self.failed_tally() else { return };
+
+        let awaited = self.awaited_witnesses(context, tally);
+        if awaited.is_empty() || !tally.is_split(context.quorum()) || !tally.has_all_holder_reports() {
+            return;
+        }
+
+        if let Some(deadline) = self.cut_short(context, awaited, since..deadline) {
+            self.phase = Phase::ReadingHolders { since, deadline };
+        }
     }
 }

@@ -122,6 +122,7 @@ impl Acquisition {
             return self.fail(context.common);
         }
 
+        self.limit_wait_for_witnesses(context.common);
         self.update_expiry(context);
         NextAction::Wait(self.timer())
     }
@@ -130,7 +131,7 @@ impl Acquisition {
     pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
         let Some(tally) = self.failed_tally() else { return true };
 
-        if self.awaits_witness(context, tally) {
+        if !self.awaited_witnesses(context, tally).is_empty() {
             false
         } else if !self.params.mode.is_semaphore() {
             tally.has_all_holder_reports()
@@ -174,7 +175,7 @@ impl Acquisition {
         self.contended && self.remote.is_subscribed(context, &self.params.keys)
     }
 
-    fn retries_left(&self) -> u32 {
+    pub(super) fn retries_left(&self) -> u32 {
         self.params.retry.limit.map_or(u32::MAX, |limit| limit.count.saturating_sub(self.retries.unprompted_rounds))
     }
 

@@ -181,6 +181,11 @@ impl Tally {
         self.votes.iter().any(|vote| !vote.refused.is_empty())
     }
 
+    /// Whether a quorum has voted, and at least one of those nodes has refused.
+    pub(crate) fn is_split(&self, quorum: usize) -> bool {
+        self.has_refusal() && self.count_votes(|vote| vote.replied && vote.error.is_none()) >= quorum
+    }
+
     /// The keys that at least one node has refused.
     pub(crate) fn refused_keys(&self) -> KeyMask {
         self.votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused)

@@ -3,9 +3,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::fixture::{Fixture, OTHER_LOCK, config, long_wait, ms};
+use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params};
 use crate::queue::remote::queue_node;
-use crate::{ChannelId, Command, Config, EngineInput, Instant, NodeStatus, ReplyEnvelope, ServerIdentity};
+use crate::{
+    AcquireParams, ChannelId, ClientEventKind, Command, Config, EngineInput, Instant, LockId, NodeStatus, Overtime,
+    ReplyEnvelope, RetryLimit, RetryPolicy, ServerIdentity, SlotIndex,
+};
+
+const GRANTED: ClientEventKind = ClientEventKind::Granted;
 
 /// The delay of a node that never replies.
 const FROZEN: u64 = 3_600_000;
@@ -50,6 +55,17 @@ impl SlowNodes {
         }
     }
 
+    /// Returns the first event of the call in this slot, and after how many milliseconds it has come.
+    fn run_until_event(&mut self, slot: SlotIndex) -> (ClientEventKind, u64) {
+        for elapsed_ms in 0..30_000 {
+            if let Some((_, kind)) = self.fixture.event_log.iter().find(|(event_slot, _)| *event_slot == slot) {
+                return (*kind, elapsed_ms);
+            }
+            self.run_for(ms(1));
+        }
+        panic!("the call does not end");
+    }
+
     fn send_requests(&mut self, node: usize) {
         let now = self.fixture.now;
         for request in self.fixture.take_requests(node) {
@@ -69,6 +85,114 @@ impl SlowNodes {
         if std::mem::replace(&mut self.is_lagging[node], is_lagging) != is_lagging {
             self.fixture.step(EngineInput::Lag { node, is_lagging });
         }
+    }
+}
+
+/// A call with the wait and the backoff that users get by default.
+fn with_lock(key: &str, ttl_ms: u64) -> AcquireParams {
+    let retry = RetryPolicy::new(ms(25_000), ms(50), ms(1000)).with_outage(Some(ms(6550)));
+    AcquireParams { retry, ..params(key, ms(ttl_ms)) }
+}
+
+/// `tryWithLock` with a `wait` of zero, which leaves it a second of overtime.
+fn try_with_lock(key: &str, ttl_ms: u64) -> AcquireParams {
+    let overtime = Some(Overtime { undecided: ms(1000), outage: ms(1000) });
+    AcquireParams { retry: RetryPolicy::NO_WAIT, overtime, ..params(key, ms(ttl_ms)) }
+}
+
+mod split_vote {
+    use super::*;
+
+    /// Starts a call while node 0 has the key of a rival.
+    fn split(delays_ms: &[u64], params: AcquireParams) -> (SlowNodes, SlotIndex) {
+        let mut nodes = SlowNodes::new(delays_ms);
+        nodes.fixture.nodes[0].set_forever("k", OTHER_LOCK);
+        let slot = nodes.fixture.acquire(params);
+        (nodes, slot)
+    }
+
+    impl SlowNodes {
+        fn run_until_release(&mut self, node: usize) -> u64 {
+            self.commands[node].clear();
+            (0..2000)
+                .find(|_| {
+                    self.run_for(ms(1));
+                    self.commands[node].iter().any(Command::is_release)
+                })
+                .expect("a release")
+        }
+    }
+
+    #[test]
+    fn a_round_gives_its_grants_back_after_250_ms_or_twice_the_time_of_the_quorum() {
+        for (quorum_ms, expected_ms) in [(1, 250), (125, 250), (300, 600), (600, 1000)] {
+            for params in [with_lock("k", 5000), try_with_lock("k", 5000)] {
+                let (mut nodes, _) = split(&[1, quorum_ms, FROZEN], params);
+                assert_eq!(nodes.run_until_release(1), expected_ms);
+            }
+        }
+    }
+
+    #[test]
+    fn a_round_waits_in_full_until_a_quorum_has_voted() {
+        let (mut nodes, slot) = split(&[1, 900, 900], with_lock("k", 5000));
+        assert_eq!(nodes.run_until_event(slot), (GRANTED, 900));
+    }
+
+    #[test]
+    fn later_rounds_do_not_wait_again_for_a_node_that_is_still_silent() {
+        let (mut nodes, _) = split(&[1, 1, FROZEN], try_with_lock("k", 5000));
+        nodes.run_until_release(1);
+        assert!(nodes.run_until_release(1) < 100);
+    }
+
+    #[test]
+    fn a_stale_key_starves_no_call_whose_other_votes_arrive_within_the_timeout() {
+        let waiting = |wait_ms| RetryPolicy::new(ms(wait_ms), ms(50), ms(1000));
+        let limited = |count| RetryPolicy { limit: Some(RetryLimit { count, total_delay: ms(50) }), ..waiting(3000) };
+        let policies = [0, 100, 251, 300, 600, 25_000].map(waiting).into_iter().chain([0, 1, 2].map(limited));
+        let calls = policies.map(|retry| AcquireParams { retry, ..params("k", ms(5000)) });
+
+        for params in calls.chain([try_with_lock("k", 5000)]) {
+            for delays_ms in [[1, 1, 400], [1, 1, 990], [300, 300, 700], [400, 1, 900]] {
+                let (mut nodes, slot) = split(&delays_ms, params.clone());
+                let (outcome, elapsed_ms) = nodes.run_until_event(slot);
+                assert!(outcome == GRANTED && elapsed_ms < 5000, "{outcome:?} at {delays_ms:?}: {params:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_call_that_has_met_a_holder_since_its_last_split_vote_cuts_its_round_short_again() {
+        let (mut nodes, _) = split(&[1, 1, FROZEN], with_lock("k", 5000));
+        nodes.run_until_release(1);
+        nodes.fixture.nodes[1].set_forever("k", OTHER_LOCK);
+        nodes.run_for(ms(3000));
+
+        nodes.fixture.nodes[1].delete("k");
+        while nodes.fixture.nodes[1].holder(nodes.fixture.now, "k").is_none() {
+            nodes.run_for(ms(1));
+        }
+        assert!(nodes.run_until_release(1) <= 250);
+    }
+
+    #[test]
+    fn a_try_lock_between_two_rivals_does_not_spend_its_overtime_on_a_frozen_witness() {
+        let (mut nodes, slot) = split(&[1, 1, FROZEN], try_with_lock("k", 5000));
+        nodes.fixture.nodes[1].set_forever("k", LockId::from_bits(1, 1));
+        nodes.run_for(ms(100));
+
+        nodes.fixture.nodes[1].set_forever("k", OTHER_LOCK);
+        let (outcome, elapsed_ms) = nodes.run_until_event(slot);
+        assert!(outcome == CONTENDED && elapsed_ms < 200, "{outcome:?} after {elapsed_ms} ms");
+    }
+
+    #[test]
+    fn a_try_lock_waits_for_a_slow_witness_in_the_end() {
+        let (mut nodes, slot) = split(&[1, 1, 900], try_with_lock("k", 5000));
+        nodes.fixture.nodes[1].set_forever("k", LockId::from_bits(1, 1));
+        nodes.fixture.nodes[2].set_forever("k", OTHER_LOCK);
+        assert_eq!(nodes.run_until_event(slot).0, CONTENDED);
     }
 }
 
