@@ -522,11 +522,7 @@ export const mutants = {
   ],
   WindowStartsOpen: [
     'The admission window begins at its largest size.',
-    [
-      'context/mod.rs',
-      'Admission::new(config.initial_window, config.node_timeout)',
-      'Admission::new(1024, config.node_timeout)',
-    ],
+    ['context/mod.rs', 'Admission::new(config.initial_window)', 'Admission::new(1024)'],
   ],
   WindowGrowsUnused: [
     'Fast rounds widen the admission window even while it is not used, and it never shrinks back.',
@@ -538,11 +534,15 @@ export const mutants = {
   ],
   DistanceStaysOverload: [
     'Rounds that are slow even at the smallest admission window still count as a sign of overload.',
-    ['queue/admission.rs', 'duration <= self.max_rtt', 'false'],
+    ['queue/admission.rs', 'self.min_rtt = Some(now.saturating_duration_since(began));', ''],
   ],
   NearNodeSetsThePace: [
     'Rounds are compared with those of a near node that has failed since.',
-    ['queue/admission.rs', 'distance.min(self.max_rtt)', 'distance.min(Duration::ZERO)'],
+    ['queue/admission.rs', 'min_rtt.max(distance)', 'min_rtt.max(distance.min(Duration::ZERO))'],
+  ],
+  JitterIsOverload: [
+    'A single slow round halves the admission window, even between fast ones.',
+    ['queue/admission.rs', 'now < slow_since + LASTING_DELAY_TIMEOUTS * timeout', 'now < slow_since'],
   ],
   RefusalRenewsOthers: [
     "One node's refusal to notify waiters also renews those of the other nodes.",
@@ -780,6 +780,7 @@ export const mutantTests = {
   ExpiredCountsAsLost: 'a_late_reply_ends_a_lock_only_if',
   FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
   FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
+  JitterIsOverload: 'delays_that_vary_do_not_keep_the_window_small',
   KeepsKeysOnlyWithSpareNode: 'even_if_the_first_refusal_defeats',
   NearNodeSetsThePace: 'after_a_near_node_has_failed',
   OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',

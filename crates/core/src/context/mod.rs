@@ -62,7 +62,7 @@ impl EngineContext {
     pub(crate) fn new(config: Config) -> Self {
         Self {
             membership: MembershipTracker::new(&config),
-            admission: Admission::new(config.initial_window, config.node_timeout),
+            admission: Admission::new(config.initial_window),
             notifications: Notifications::new(config.node_count),
             redlock: RedlockContext::new(config),
             clients: Clients::default(),
