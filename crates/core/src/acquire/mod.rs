@@ -44,6 +44,7 @@
 //! - `tryWithLock` and a call with a [`ticket`] need a verdict, so they retry in [`overtime`] until they have one.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
 
+mod admission_wait;
 mod backfill;
 mod deadlines;
 pub(crate) mod failure;
@@ -129,8 +130,8 @@ enum Phase {
     QueuedLocally,
     /// The call waits for the nodes to connect or reconnect.
     AwaitingConnection { deadline: Instant },
-    /// The call is ready for a round, but the admission window is full.
-    AwaitingAdmission,
+    /// The call is ready for a round, but the admission window is full. See [`admission_wait`].
+    AwaitingAdmission { outage_check_at: Instant },
     /// A round is in flight.
     Voting,
     /// The call sleeps until it is notified or one of its timers is due. The deadline is not stored among them, because
@@ -249,7 +250,7 @@ impl Acquisition {
     }
 
     pub(crate) fn is_awaiting_admission(&self) -> bool {
-        matches!(self.phase, Phase::AwaitingAdmission)
+        matches!(self.phase, Phase::AwaitingAdmission { .. })
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
@@ -429,8 +430,7 @@ impl Acquisition {
                 self.try_final_round(context)
             }
             Phase::QueuedLocally => NextAction::GiveUp,
-            Phase::AwaitingAdmission if self.rounds == 0 => NextAction::GiveUp,
-            Phase::AwaitingAdmission => self.fail(context.common),
+            Phase::AwaitingAdmission { .. } => self.on_admission_timer(context.common),
             Phase::Sleeping(_) => self.wake(context),
             Phase::BackingOff { .. } => self.end_backoff(context),
             Phase::ReadingHolders { .. } => {
@@ -443,8 +443,9 @@ impl Acquisition {
     /// When [`tick`](Self::tick) is due next.
     pub(crate) fn timer(&self) -> Option<Instant> {
         match self.phase {
-            // An outage that the call has seen may be over by now. If not, the lost rounds soon empty the window.
-            Phase::QueuedLocally | Phase::AwaitingAdmission => self.deadlines.overall(),
+            // An outage that the call has seen may be over by now. If not, the call ahead soon gives up.
+            Phase::QueuedLocally => self.deadlines.overall(),
+            Phase::AwaitingAdmission { outage_check_at } => earliest([self.deadlines.overall(), Some(outage_check_at)]),
             Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline, .. } => Some(deadline),
             Phase::BackingOff { until } => Some(until),
             Phase::Voting => earliest([Some(self.round.timer()), self.split_wait.cut_at()]),
@@ -466,11 +467,6 @@ impl Acquisition {
 // A round: how it begins, when it is decided, and what follows if it fails.
 
 impl Acquisition {
-    fn request_admission(&mut self) -> NextAction {
-        self.phase = Phase::AwaitingAdmission;
-        NextAction::StartRound
-    }
-
     /// Requests the keys from all nodes, now that the call has been admitted.
     pub(crate) fn begin_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         debug_assert!(self.is_awaiting_admission(), "a round begins only after a request for admission");
@@ -735,6 +731,8 @@ impl Acquisition {
         } else {
             context.connectivity.on_round_without_quorum(self.round.sent_at(), now)
         };
+
+        self.share_timeout(context, outage);
 
         // The outage may concern only this call, for example if an ACL denies its key. Other calls then keep stopping
         // the engine's clock.

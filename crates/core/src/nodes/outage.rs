@@ -5,6 +5,8 @@
 
 use core::time::Duration;
 
+use crate::nodes::mask::NodeMask;
+use crate::nodes::round_rule::RoundRule;
 use crate::time::Instant;
 
 /// For how long a failed round is evidence of an outage. After this time, the nodes may have recovered unnoticed.
@@ -79,6 +81,41 @@ impl OutageClock {
             Self::RoundsFail(_) | Self::Stopped => seen_at,
         }
     }
+}
+
+/// A round in which too few nodes have voted within its `timeout`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimedOutRound {
+    pub(crate) timeout: Duration,
+    pub(crate) late_nodes: NodeMask,
+    pub(crate) rule: RoundRule,
+    pub(crate) outage: Outage,
+}
+
+/// The round with the longest timeout among those that have timed out lately. It is forgotten when a quorum votes, or
+/// when no further round confirms it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecentTimeout(Option<TimedOutRound>);
+
+impl RecentTimeout {
+    pub(crate) fn record(&mut self, round: TimedOutRound) {
+        let known = self.find(Duration::ZERO, round.outage.last_seen_at);
+        if known.is_none_or(|known| known.timeout <= round.timeout) {
+            self.0 = Some(round);
+        }
+    }
+
+    /// The round, if it suggests that one with this `timeout` would time out as well.
+    pub(crate) fn find(self, timeout: Duration, now: Instant) -> Option<TimedOutRound> {
+        // The next round may still be in flight.
+        let is_recent = |round: &TimedOutRound| now <= round.outage.last_seen_at + round.timeout + EVIDENCE_MAX_AGE;
+        self.0.filter(is_recent).filter(|round| round.timeout >= timeout)
+    }
+}
+
+impl core::hash::Hash for RecentTimeout {
+    /// For the model checker. Only calls that wait for admission read this, and a model has too few calls for that.
+    fn hash<H: core::hash::Hasher>(&self, _: &mut H) {}
 }
 
 #[cfg(test)]

@@ -1,13 +1,15 @@
 //! Nodes that are slow or silent, but not down: their votes count, and yet a call does not wait for them without need.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params};
+use super::fixture::{
+    CONTENDED, Fixture, OTHER_LOCK, SeededPlatform, TIMED_OUT, UNAVAILABLE, config, long_wait, ms, params,
+};
 use crate::queue::remote::queue_node;
 use crate::{
     AcquireParams, ChannelId, ClientEventKind, Command, Config, EngineInput, Instant, LockId, NodeStatus, Overtime,
-    ReplyEnvelope, RetryLimit, RetryPolicy, ServerIdentity, SlotIndex,
+    Platform, ReplyEnvelope, RetryLimit, RetryPolicy, ServerIdentity, SlotIndex,
 };
 
 const GRANTED: ClientEventKind = ClientEventKind::Granted;
@@ -193,6 +195,161 @@ mod split_vote {
         nodes.fixture.nodes[1].set_forever("k", LockId::from_bits(1, 1));
         nodes.fixture.nodes[2].set_forever("k", OTHER_LOCK);
         assert_eq!(nodes.run_until_event(slot).0, CONTENDED);
+    }
+}
+
+mod admission {
+    use super::*;
+
+    /// How a call has ended, and after how long.
+    #[derive(Clone, Copy, Debug)]
+    struct Outcome {
+        kind: ClientEventKind,
+        elapsed: Duration,
+    }
+
+    impl SlowNodes {
+        /// Makes `count` calls, one every `interval`, and releases each lock at once. `before_call` gets the number of a
+        /// call, returns its arguments, and may change the nodes. It is called for as long as any call is waiting.
+        fn serve(
+            &mut self,
+            count: usize,
+            interval: Duration,
+            mut before_call: impl FnMut(&mut Self, usize) -> AcquireParams,
+        ) -> Vec<Outcome> {
+            let mut waiting = BTreeMap::new();
+            let mut outcomes = BTreeMap::new();
+
+            for number in 0..100_000 {
+                let params = before_call(self, number);
+                if number < count {
+                    waiting.insert(self.fixture.acquire(params), (number, self.fixture.now));
+                } else if waiting.is_empty() {
+                    return outcomes.into_values().collect();
+                }
+
+                self.run_for(interval);
+                for (slot, kind) in std::mem::take(&mut self.fixture.event_log) {
+                    let Some((number, began)) = waiting.remove(&slot) else { continue };
+                    outcomes
+                        .insert(number, Outcome { kind, elapsed: self.fixture.now.saturating_duration_since(began) });
+                    if kind == GRANTED {
+                        self.fixture.step(EngineInput::Release { slot });
+                    }
+                }
+            }
+            panic!("the calls do not end");
+        }
+    }
+
+    /// The process has had a lock from fast nodes, which now take `delay_ms`.
+    fn slowed_down(node_count: usize, delay_ms: u64) -> SlowNodes {
+        let mut nodes = SlowNodes::new(&vec![1; node_count]);
+        nodes.serve(1, ms(10), |_, _| with_lock("first", 5000));
+        nodes.delays_ms.fill(delay_ms);
+        nodes
+    }
+
+    fn longest(outcomes: &[Outcome]) -> Duration {
+        outcomes.iter().map(|outcome| outcome.elapsed).max().unwrap_or_default()
+    }
+
+    #[test]
+    fn if_the_nodes_are_too_slow_for_its_ttl_a_call_ends_after_its_wait_for_nodes_even_without_a_round() {
+        type Call = fn(&str) -> AcquireParams;
+        let calls: [(Call, _); 4] = [
+            (|key| with_lock(key, 2000), ms(6550)..ms(7100)),
+            (
+                |key| AcquireParams { retry: RetryPolicy::new(ms(800), ms(50), ms(1000)), ..params(key, ms(2000)) },
+                ms(800)..ms(1400),
+            ),
+            (|key| AcquireParams { retry: RetryPolicy::NO_WAIT, ..params(key, ms(2000)) }, ms(500)..ms(1600)),
+            (|key| try_with_lock(key, 2000), ms(1000)..ms(2600)),
+        ];
+
+        for (call, expected) in calls {
+            for (node_count, key_count) in [(1, usize::MAX), (3, usize::MAX), (1, 50)] {
+                let mut nodes = slowed_down(node_count, 600);
+                for outcome in nodes.serve(500, ms(20), |_, number| call(&(number % key_count).to_string())) {
+                    let is_expected = outcome.kind == UNAVAILABLE && expected.contains(&outcome.elapsed);
+                    assert!(is_expected, "{outcome:?} for {:?} and {key_count} keys", call("k"));
+                }
+                assert!(nodes.fixture.engine.can_grant_locks(nodes.fixture.now));
+            }
+        }
+    }
+
+    #[test]
+    fn a_call_does_not_give_up_because_rounds_with_a_shorter_timeout_time_out() {
+        let mut nodes = slowed_down(1, 600);
+        let ttl_ms = |number| if number % 100 == 99 { 5000 } else { 2000 };
+        let outcomes = nodes.serve(1000, ms(20), |_, number| with_lock(&number.to_string(), ttl_ms(number)));
+
+        for (number, outcome) in outcomes.iter().enumerate() {
+            assert_eq!(outcome.kind == GRANTED, ttl_ms(number) == 5000, "call {number}: {outcome:?}");
+        }
+    }
+
+    #[test]
+    fn rounds_that_are_too_short_for_the_nodes_do_not_keep_the_window_small_for_longer_ones() {
+        let ttl_ms = |number| if number % 2 == 0 { 5000 } else { 2000 };
+        let outcomes =
+            slowed_down(1, 600).serve(2000, ms(20), |_, number| with_lock(&number.to_string(), ttl_ms(number)));
+
+        let late_long_calls: Vec<Outcome> = outcomes.into_iter().skip(1500).step_by(2).collect();
+        assert_eq!(longest(&late_long_calls), ms(600));
+    }
+
+    #[test]
+    fn rounds_that_timed_out_a_while_ago_do_not_make_a_crowded_window_an_outage() {
+        for (has_quorum_voted, pause_ms) in [(true, 0), (false, 1600)] {
+            let mut nodes = slowed_down(1, 600);
+            nodes.serve(1, ms(1), |_, _| AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(2000)) });
+            nodes.delays_ms.fill(100);
+            nodes.serve(has_quorum_voted.into(), ms(1), |_, _| with_lock("other", 2000));
+            nodes.run_for(ms(pause_ms));
+
+            for key in 0..100 {
+                nodes.fixture.acquire(with_lock(&key.to_string(), 2000));
+            }
+            let retry = RetryPolicy::new(ms(10), ms(50), ms(1000));
+            let slot = nodes.fixture.acquire(AcquireParams { retry, ..params("last", ms(2000)) });
+            assert_eq!(nodes.run_until_event(slot).0, TIMED_OUT);
+        }
+    }
+
+    /// Makes 200 calls a second for 40 s, while the node's delay follows the time since the first call.
+    fn serve_busy_service(nodes: &mut SlowNodes, mut delay_at: impl FnMut(u64) -> u64) -> Vec<Outcome> {
+        let outcomes = nodes.serve(8000, ms(5), |nodes, number| {
+            nodes.delays_ms[0] = delay_at(number as u64 * 5);
+            with_lock(&number.to_string(), 5000)
+        });
+        assert!(outcomes.iter().all(|outcome| outcome.kind == GRANTED), "a call has failed");
+        outcomes
+    }
+
+    #[test]
+    fn a_process_that_has_seen_the_node_become_slow_soon_serves_each_call_in_one_round_trip() {
+        for delay_ms in [300, 600, 950] {
+            let outcomes = serve_busy_service(&mut slowed_down(1, delay_ms), |_| delay_ms);
+            assert_eq!(longest(&outcomes[4000..]), ms(delay_ms));
+        }
+    }
+
+    #[test]
+    fn delays_that_vary_do_not_keep_the_window_small() {
+        let mut random = SeededPlatform::new(1);
+        let delays_ms: Vec<u64> = (0..1000).map(|_| 100 + random.random_u64() % 800).collect();
+
+        let outcomes = serve_busy_service(&mut slowed_down(1, 1), |elapsed_ms| delays_ms[elapsed_ms as usize / 100]);
+        assert!(longest(&outcomes) < ms(6000), "{:?}", longest(&outcomes));
+    }
+
+    #[test]
+    fn stalls_with_hardly_a_pause_do_not_keep_the_window_small() {
+        let outcomes =
+            serve_busy_service(&mut slowed_down(1, 1), |elapsed_ms| if elapsed_ms % 805 < 800 { FROZEN } else { 1 });
+        assert!(longest(&outcomes) < ms(3000), "{:?}", longest(&outcomes));
     }
 }
 
