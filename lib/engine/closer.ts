@@ -10,14 +10,14 @@ import type { NativeLease } from './native-lease'
 import { RunningLeases } from './running-leases'
 import type { Slots } from './slots'
 
-/** How long `close()` waits for holders by default. It is below the 5 s after which Jest and Vitest abort a hook. */
+/**
+ * How long `close()` waits for holders by default. Together with {@link LAST_REPLIES_MS}, it is below the 5 s after which
+ * Jest and Vitest abort a hook.
+ */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
-/**
- * The engine completes a release within `nodeTimeout`, and a transfer within twice that. `close()` waits this much longer
- * before it gives up.
- */
-const RELEASE_GRACE_MS = 1000
+/** How long `close()` still waits for the nodes if the holders have used up their time. The releases are sent in any case. */
+const LAST_REPLIES_MS = 500
 
 /** How often `close()` checks whether the slowest nodes have replied. */
 const REPLY_POLL_INTERVAL_MS = 2
@@ -133,19 +133,21 @@ export class Closer {
   /** Waits up to `timeoutMs` for the holders of a drained client, revokes their locks, and waits for the releases. */
   async endLocks(timeoutMs: number): Promise<void> {
     const { clock, fakeCluster, native } = this.#client.settings
-    const { nodeTimeout } = native
     const startedAt = clock.now()
 
     await this.#waitForHolders(timeoutMs)
     for (const [, lease] of this.#slots.leases) lease.revoke()
 
-    const isSettled = () => this.#slots.leases.isEmpty && !this.#slots.expectsCompletion
-    const remainingMs = timeoutMs - (clock.now() - startedAt)
-    await this.#waitFor(isSettled, Math.max(remainingMs, 2 * nodeTimeout + RELEASE_GRACE_MS))
+    // A short `timeout` only hurries the holders, so the nodes also get what is left of the default.
+    const unusedMs = Math.max(timeoutMs, DEFAULT_CLOSE_TIMEOUT_MS) - (clock.now() - startedAt)
+    const waitMs = Math.max(unusedMs, LAST_REPLIES_MS)
+    const waitEnd = now() + waitMs
+
+    await this.#waitFor(() => this.#slots.leases.isEmpty && !this.#slots.expectsCompletion, waitMs)
     if (fakeCluster !== null) return
 
     // A release completes as soon as a quorum has replied, so the other nodes may still be working on it.
-    const deadline = now() + nodeTimeout
+    const deadline = Math.min(now() + native.nodeTimeout, waitEnd)
     while (!this.#nativeClient.isQuiet() && now() < deadline) await sleep(REPLY_POLL_INTERVAL_MS)
   }
 
