@@ -175,13 +175,13 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.match(stdout, /^Locks are granted by 2 of 3 nodes[\s\S]* is the same server as node 1[\s\S]* DUPLICATE /)
   })
 
-  test('doctor warns about a server that replies more slowly than the default nodeTimeout', async (t) => {
+  test('doctor warns about a server that takes more than 250 ms, which is too slow for short TTLs', async (t) => {
     const { ports } = await startCluster(t, 1)
     const proxy = await TcpProxy.start(ports[0])
     t.after(() => proxy.stop())
     proxy.toClient.delay(260)
     const { code, stdout } = await quorlock([proxy.url], 'doctor')
-    assert.match(stdout, /takes .* to reply\. By default, services wait for 250 ms/)
+    assert.match(stdout, /takes .* to reply\. Its vote only counts within a quarter/)
     assert.equal(code, 1)
   })
 

@@ -11,6 +11,9 @@ import { type DiagnosedNode, isKeyPermissionError, usesQuarantine } from './diag
 /** For this long after a server has restarted, a process that was cut off from it may still report its old id. */
 const STALE_REPORT_SECONDS = 60
 
+/** From here on, a node is too slow for a lock with a TTL of one second. */
+const SLOW_ROUND_TRIP_MS = 250
+
 /** A warning or a note. `--json` prints these names. */
 export interface Finding {
   /** The name of a node, an option or a database. */
@@ -37,11 +40,15 @@ export function findEvictionNotes(nodes: DiagnosedNode[]): Finding[] {
   )
 }
 
-/** The test lock has a generous timeout, so it succeeds on a node that is too slow for a client with the defaults. */
+/** The test lock has a long TTL and a generous timeout, so it succeeds on a node that is too slow for other locks. */
 function checkRoundTrip({ state, rttMs = 0 }: DiagnosedNode): string[] {
+  if (state !== 'up' || rttMs < SLOW_ROUND_TRIP_MS) return []
+
   const { nodeTimeout } = parseOptions({ nodes: 'memory' }).native
-  if (state !== 'up' || rttMs < nodeTimeout) return []
-  return [`takes ${formatDuration(rttMs)} to reply. By default, services wait for ${nodeTimeout} ms (nodeTimeout).`]
+  return [
+    `takes ${formatDuration(rttMs)} to reply. Its vote only counts within a quarter of the lock's TTL, and by default ` +
+      `within ${nodeTimeout} ms (nodeTimeout).`,
+  ]
 }
 
 function checkPermissions({ state, lockError, notifyError, fencingError }: DiagnosedNode): string[] {
