@@ -5,14 +5,66 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
+const { getControl } = require('../../dist/runtime/control')
 const { withTimeout } = require('../../testbed/wait')
-const { uniqueKey } = require('../helpers/quorlock')
+const { connectRedlock, uniqueKey, waitForWaiters } = require('../helpers/quorlock')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
-const { setUp } = require('./fault')
+const { startSharded } = require('../helpers/topologies')
+const { lockByHand, NO_POLL, setUp } = require('./fault')
 
 const NEVER_DOWN = { options: { nodeTimeout: 3_600_000 } }
 
+/** Whether each node has replied to the inspection of a health check. */
+async function checkHealth(redlock) {
+  const inspections = await withTimeout(20_000, getControl(redlock).nodes.inspectEverywhere('key'), 'the check')
+  return inspections.map(({ error }) => error === undefined)
+}
+
 describe('nodes that are slow or silent', SIDE_BY_SIDE, () => {
+  test('a dropped connection is replaced without an outage', async (t) => {
+    const { nodes, redlock, changes } = await setUp(t, NEVER_DOWN)
+    for (const { proxy } of nodes) proxy.vanish()
+
+    await redlock.withLock(uniqueKey(), 5000, () => {}, { wait: 120_000 })
+    assert.deepEqual(changes, [])
+  })
+
+  test('a waiter moves to the queue of another node if its own is silent', async (t) => {
+    const { cluster, nodes, redlock, changes } = await setUp(t, NEVER_DOWN)
+    const key = uniqueKey()
+    await lockByHand(cluster.servers, key)
+    redlock.acquire(key, 5000, NO_POLL).catch(() => {})
+    await waitForWaiters(cluster.servers)
+
+    const hasQueue = await cluster.all('EXISTS', `${key}:quorlock:queue`)
+    nodes[hasQueue.indexOf(1)].proxy.toClient.hold()
+    await waitForWaiters(cluster.servers, 2)
+    assert.deepEqual(changes, [])
+  })
+
+  test('a health check does not wait for a silent node beside a quorum, but does if the quorum needs it', async (t) => {
+    const { nodes, redlock } = await setUp(t, NEVER_DOWN)
+    nodes[0].server.pause()
+    assert.deepEqual(await checkHealth(redlock), [false, true, true])
+
+    nodes[1].proxy.toClient.delay(600)
+    assert.deepEqual(await checkHealth(redlock), [false, true, true])
+  })
+
+  test('a health check does not wait for a silent shard', async (t) => {
+    const { servers } = await startSharded(t, { args: ['--cluster-require-full-coverage', 'no'] })
+    const redlock = await connectRedlock(t, [servers[0].url], { ...NEVER_DOWN.options, sharded: true })
+
+    servers[1].pause()
+    assert.deepEqual(new Set(await checkHealth(redlock)), new Set([true, false]))
+  })
+
+  test('inspectLock waits for a slow node beside a quorum', async (t) => {
+    const { nodes, redlock } = await setUp(t, NEVER_DOWN)
+    nodes[0].proxy.toClient.delay(600)
+    assert.ok((await redlock.inspectLock(uniqueKey())).every(({ error }) => error === undefined))
+  })
+
   test('close() waits neither for a holder nor for silent nodes for long', async (t) => {
     const { nodes, redlock } = await setUp(t, NEVER_DOWN)
     const lock = await redlock.acquire(uniqueKey(), 60_000)

@@ -41,6 +41,7 @@ import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } fr
 import type { RedisSource } from './redis-source'
 import { createPromise } from './resolvers'
 import { Slots } from './slots'
+import { awaitInspections, type PendingInspection } from './stragglers'
 
 /** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff
@@ -137,7 +138,14 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   inspectEverywhere(key: string): Promise<Inspection[]> {
-    return this.inspect(key)
+    return awaitInspections(this.inspectEachNode(key), () => this.stats())
+  }
+
+  inspectEachNode(key: string): PendingInspection[] {
+    return this.names.map((node, index) => {
+      const inspecting = this.#track<[Inspection]>('inspect', key, 0, this.#nativeClient.inspect(key, index), null)
+      return { node, result: inspecting.then(([inspection]) => inspection) }
+    })
   }
 
   get hasQuorum(): boolean {

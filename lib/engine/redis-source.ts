@@ -21,7 +21,10 @@ export interface RedisSource extends LockSource {
   /** Asks every node what it stores under the key. The entries are in the order of `Settings.names`. */
   inspect(key: string): Promise<Inspection[]>
 
-  /** Like `inspect`, but with one entry for each node of `stats()`, even for shards that do not have the key. */
+  /**
+   * Like `inspect`, but for a health check. It has one entry for each node of `stats()`, even for shards that do not have
+   * the key, and waits only briefly for the nodes that a quorum does not need.
+   */
   inspectEverywhere(key: string): Promise<Inspection[]>
 
   /** Still works after `close()`. */

@@ -12,6 +12,7 @@ import { DEFAULT_CLOSE_TIMEOUT_MS } from './closer'
 import { NodeAnnouncer } from './node-reports'
 import type { RedisSource } from './redis-source'
 import { mergeInspections, mergeStats, ShardEvents } from './shards'
+import { awaitInspections } from './stragglers'
 
 export class Router implements RedisSource {
   readonly partitions: Client[] = []
@@ -51,8 +52,8 @@ export class Router implements RedisSource {
   }
 
   async inspectEverywhere(key: string): Promise<Inspection[]> {
-    const inspections = await Promise.all(this.partitions.map((client) => client.inspect(key)))
-    return mergeInspections(inspections.flat())
+    const pending = this.partitions.flatMap((client) => client.inspectEachNode(key))
+    return mergeInspections(await awaitInspections(pending, () => this.stats()))
   }
 
   async connect(timeoutMs: number): Promise<void> {

@@ -78,7 +78,8 @@ export class RedlockHealthIndicator {
 
   /**
    * Checks how many nodes can vote. On each node, the check acquires a test lock that expires after a millisecond,
-   * and reads a key. It waits for at most `nodeTimeout`. The status is:
+   * and reads a key. It waits for at most `nodeTimeout`, and for at most 250 ms once a quorum has replied. A node that
+   * has not replied by then is shown as `down`. The status is:
    *
    * - `up` if all nodes are up
    * - `degraded` if some are not, but locks are granted, which still gives the HTTP status 200. Terminus 11 has no such

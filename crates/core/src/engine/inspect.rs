@@ -1,4 +1,6 @@
-//! The `inspect()` call, which reads from every node who holds a key.
+//! The `inspect()` call, which reads from the nodes who holds a key.
+
+use alloc::collections::BTreeMap;
 
 use crate::api::{ClientEventKind, InspectedNode};
 use crate::context::EngineContext;
@@ -12,7 +14,7 @@ use crate::time::Instant;
 
 /// An `inspect()` call in progress.
 ///
-/// It first waits until the process has tried to connect to every node, and then for the nodes' replies. It needs no
+/// It first waits until the process has tried to connect to each of its nodes, and then for their replies. It needs no
 /// quorum and never fails, because a node that is down or does not reply in time is reported with its error.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Inspection {
@@ -20,23 +22,25 @@ pub(crate) struct Inspection {
     /// The end of the current wait: for the connections until `is_sent`, and for the replies afterwards.
     deadline: Instant,
     is_sent: bool,
-    /// The key's state on each node. `None` while it is unknown.
-    key_states: Vec<Option<KeyState>>,
+    /// The key's state on each node that is inspected. `None` while it is unknown.
+    key_states: BTreeMap<usize, Option<KeyState>>,
 }
 
 impl Inspection {
-    pub(crate) fn new(context: &EngineContext, keys: Keys) -> Self {
+    pub(crate) fn new(context: &EngineContext, keys: Keys, only_node: Option<usize>) -> Self {
+        let nodes = (0..context.nodes().len()).filter(|node| only_node.is_none_or(|only_node| only_node == *node));
         Self {
             keys,
             deadline: context.now() + context.config().connect_timeout,
             is_sent: false,
-            key_states: vec![None; context.nodes().len()],
+            key_states: nodes.map(|node| (node, None)).collect(),
         }
     }
 
     /// Sends the requests, once every node has connected or failed, or the wait for connections has timed out.
     pub(super) fn send_if_ready(&mut self, context: &mut EngineContext, call: SlotId) {
-        let awaits_connections = !context.nodes().has_attempted_all_connects() && context.now() < self.deadline;
+        let is_connecting = self.key_states.keys().any(|node| context.nodes().is_connecting(*node));
+        let awaits_connections = is_connecting && context.now() < self.deadline;
         if self.is_sent || awaits_connections {
             return;
         }
@@ -44,7 +48,7 @@ impl Inspection {
         self.is_sent = true;
         self.deadline = context.now() + context.config().node_timeout;
 
-        for (node, key_state) in self.key_states.iter_mut().enumerate() {
+        for (&node, key_state) in &mut self.key_states {
             // A reachable node can be read even if it may not vote.
             if context.nodes().is_reachable(node) {
                 context.redlock.send_get_holder(node, call, RequestKind::Inspect, &self.keys);
@@ -56,24 +60,26 @@ impl Inspection {
     }
 
     pub(crate) fn on_reply(&mut self, node: usize, reply: Reply) {
-        self.key_states[node] = match reply {
+        let key_state = match reply {
             Reply::Holders(key_states) => key_states.into_iter().next(),
             Reply::Vote(vote) => vote.error.map(KeyState::Error),
             Reply::Enqueued(_) | Reply::Membership(_) => None,
         };
+        self.key_states.insert(node, key_state);
     }
 
     fn is_done(&self, now: Instant) -> bool {
-        now >= self.deadline || self.key_states.iter().all(Option::is_some)
+        now >= self.deadline || self.key_states.values().all(Option::is_some)
     }
 
     /// Takes the result, in which the nodes that have not replied have a timeout error.
     fn take_result(&mut self) -> Vec<InspectedNode> {
         core::mem::take(&mut self.key_states)
             .into_iter()
-            .map(|state| state.unwrap_or_else(|| KeyState::Error(NodeError::timeout())))
-            .enumerate()
-            .map(|(node, state)| InspectedNode { node, state })
+            .map(|(node, state)| InspectedNode {
+                node,
+                state: state.unwrap_or_else(|| KeyState::Error(NodeError::timeout())),
+            })
             .collect()
     }
 }

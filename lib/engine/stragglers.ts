@@ -1,0 +1,48 @@
+// Keeps a health check from waiting for a frozen node while the other nodes are enough.
+//
+// A node may take a second to reply, which is also how long Kubernetes waits for a probe by default. So one frozen node
+// would fail the probe of a process that is locking without any trouble.
+
+import { getFault, setFault } from '../errors/faults'
+import { systemClock } from '../runtime/clock'
+import type { Inspection, Stats } from '../types'
+
+/** How long the remaining nodes get once a quorum has replied. */
+const STRAGGLER_WAIT_MS = 250
+
+/** The inspection of one node, which has been sent. */
+export interface PendingInspection {
+  readonly node: string
+  readonly result: Promise<Inspection>
+}
+
+/** Waits for all inspections, but only briefly once a quorum of nodes that are up has replied. The rest time out. */
+export async function awaitInspections(pending: PendingInspection[], getStats: () => Stats): Promise<Inspection[]> {
+  const inspections: (Inspection | undefined)[] = pending.map(() => undefined)
+  let cancelTimer: (() => void) | undefined
+
+  await new Promise<void>((resolve, reject) => {
+    const collect = async ({ result }: PendingInspection, index: number) => {
+      inspections[index] = await result
+      if (cancelTimer === undefined && hasQuorumReplied(inspections, getStats())) {
+        cancelTimer = systemClock.after(STRAGGLER_WAIT_MS, resolve)
+      }
+    }
+    Promise.all(pending.map(collect)).then(() => resolve(), reject)
+  }).finally(() => cancelTimer?.())
+
+  return pending.map(({ node }, index) => inspections[index] ?? createTimedOutInspection(node))
+}
+
+function hasQuorumReplied(inspections: (Inspection | undefined)[], { nodes, quorum }: Stats): boolean {
+  const hasReplied = (name: string) =>
+    inspections.some((inspection) => inspection?.node === name && getFault(inspection)?.code !== 'TIMEOUT')
+
+  return nodes.filter(({ name, state }) => state === 'up' && hasReplied(name)).length >= quorum
+}
+
+function createTimedOutInspection(node: string): Inspection {
+  const inspection: Inspection = { node, isHeld: false, shared: false }
+  setFault(inspection, { code: 'TIMEOUT', message: `no answer within ${STRAGGLER_WAIT_MS} ms after a quorum` })
+  return inspection
+}
