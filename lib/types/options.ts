@@ -126,10 +126,13 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
   maxTtl?: number | undefined
 
   /**
-   * How long a node may take to reply, in milliseconds, from 1 to 2^31 - 1. A request never waits longer than a quarter
-   * of the lock's TTL, and a request for a new lock never longer than one second.
+   * How long a node may take to reply before it counts as down, in milliseconds, from 1 to 2^31 - 1. A vote for a new
+   * lock must also arrive within a quarter of the lock's TTL, and within one second however high you set this.
    *
-   * @default 250
+   * After 250 ms of silence, quorlock already tries other ways, such as a second connection. So a lower value is
+   * rarely of use.
+   *
+   * @default 1000
    */
   nodeTimeout?: number | undefined
 
@@ -332,7 +335,7 @@ export interface WithLockOptions extends AcquireOptions {
    *
    * Renewals during the work do not prolong this period. When the work ends, the lock is shortened to what remains of
    * its initial TTL, or released if nothing remains. If the process exits first, the nodes keep the lock slightly
-   * longer: with the default options, by up to 0.4 s plus 1% of the TTL.
+   * longer: with the default options, by up to 1.1 s plus 1% of the TTL.
    *
    * A third-party API counts your requests when they arrive, so to stay within its rate limit, add the time that a
    * request may take to get there to the TTL.

@@ -36,7 +36,7 @@ fn a_process_that_is_paused_while_its_votes_arrive_does_not_report_a_free_key_as
         let slot = fixture.acquire(AcquireParams { retry, ..params("k", ms(60_000)) });
 
         // When the process runs again, it reads the replies before it fires its timers.
-        fixture.now = fixture.now + ms(300);
+        fixture.now = fixture.now + ms(1050);
         fixture.settle();
 
         assert_eq!(fixture.drain_events(), [(slot, TIMED_OUT)]);

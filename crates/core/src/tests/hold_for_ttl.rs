@@ -231,6 +231,6 @@ fn an_unresponsive_node_delays_the_call_of_a_lock_held_for_its_ttl_by_at_most_tw
 
     fixture.step(EngineInput::HoldForTtl { slot });
     fixture.take_requests(0);
-    fixture.run_timers_for(500);
+    fixture.run_timers_for(2000);
     assert_eq!(fixture.drain_events(), [(slot, KEPT)]);
 }

@@ -216,18 +216,18 @@ fn a_release_that_failed_just_before_its_node_went_down_is_sent_again() {
 #[test]
 fn the_result_is_unknown_if_no_node_replies_within_the_node_timeout() {
     let mut fixture = Fixture::new(3);
-    let slot = fixture.hold_lock(params("k", ms(1000)));
+    let slot = fixture.hold_lock(params("k", ms(2000)));
 
     fixture.step(EngineInput::Release { slot });
     (0..3).for_each(|node| drop(fixture.take_requests(node)));
-    fixture.advance(ms(249));
+    fixture.advance(ms(999));
     assert_eq!(fixture.drain_events(), []);
 
     fixture.advance(ms(1));
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::Released(ReleaseResult::Unknown))]);
     assert_eq!(fixture.engine.context.redlock.slots.len(), 1, "the slot stays in use for late replies");
 
-    fixture.advance(ms(1012));
+    fixture.advance(ms(1272));
     assert_eq!(fixture.engine.context.redlock.slots.len(), 0, "the slot is freed once the keys have expired");
 }
 

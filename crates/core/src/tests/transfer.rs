@@ -328,14 +328,15 @@ fn a_receiver_frees_the_last_copy_of_a_ticket_that_is_gone() {
 
 #[test]
 fn a_ticket_that_is_put_back_late_is_removed_if_a_later_round_has_won() {
-    let mut fixture = Fixture::new(3);
+    let round_timeout = ms(250);
+    let mut fixture = Fixture::with_config(Config { node_timeout: round_timeout, ..config(3) });
     fixture.put_in_transit();
     let slot = fixture.acquire(receiver());
     (0..3).for_each(|node| fixture.drop_replies(node));
     fixture.report_down(2);
 
     for _ in 0..3 {
-        fixture.advance(ms(250));
+        fixture.advance(round_timeout);
         fixture.fail_requests(2, NodeErrorKind::Connect);
         (0..2).for_each(|node| fixture.deliver(node));
     }
