@@ -53,6 +53,8 @@ export const rules = {
   several_keys_are_served:
     'A call for several keys does not starve behind steady calls for its single keys, in whichever processes they are.',
   burst_is_served: 'A burst of calls that slow servers can handle within half of its wait is served in full.',
+  slow_is_not_dead:
+    "While a quorum of servers answers within a round's timeout, and none is quarantined or overloaded, a call with the default wait gets a key that nobody holds or awaits.",
   no_lost_rounds: 'A round that cannot win, because too many nodes are down, is not sent to the healthy ones.',
   progress: 'A key or a permit does not stay free for long while a call waits for it.',
   as_good_as_new:

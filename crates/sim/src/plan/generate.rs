@@ -140,7 +140,7 @@ fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: F
 
     Config {
         quorum: if rng.percent(5) { node_count } else { defaults.quorum },
-        node_timeout: ms(rng.pick(&[10, 50, 250])),
+        node_timeout: ms(rng.pick(&[10, 50, 250, 1000])),
         connect_timeout: ms(rng.pick(&[100, 500, 2000])),
         max_hold: if rng.percent(5) { ms(800) } else { ms(600_000) },
         stall_limit: if rng.percent(5) { ms(600) } else { ms(60_000) },

@@ -16,6 +16,7 @@ pub(crate) mod probation;
 pub(crate) mod recovery;
 pub(crate) mod restarts;
 pub(crate) mod several_keys;
+pub(crate) mod slow_servers;
 pub(crate) mod verdicts;
 pub(crate) mod young_servers;
 
@@ -30,7 +31,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 84 || !is_eligible(plan) {
+    if choice >= 86 || !is_eligible(plan) {
         return;
     }
 
@@ -82,6 +83,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         81 => recovery::repair_acl(rng, plan, ops),
         82 if has_rivals => hidden_info::restart_only_server(rng, plan, ops),
         83 if has_rivals => hidden_info::restart_after_info_is_allowed(rng, plan, ops, servers),
+        84 | 85 => slow_servers::lock_free_keys(rng, plan, ops, servers),
         _ => plan.is_scenario = false,
     }
 }
