@@ -173,22 +173,17 @@ test('while one shard has stopped a whole cluster, only its keys fall back, and 
   const rate = ((await countConnections()) - before) / ((performance.now() - startedAt) / 1000)
   assert.ok(rate < 60, `${rate} connections a second, where 22 partitions on their own would open over 100`)
 
-  // A key that has fallen back stops doing so when its server replies again, although the cluster stays down.
-  await second.command('CONFIG', 'SET', 'requirepass', 'unknown')
-  await waitFor(() => isDegraded(findKey(7), 0))
-  await second.command('CONFIG', 'SET', 'requirepass', '')
-  await waitFor(() =>
-    isDegraded(findKey(7), 0).then(
-      () => false,
-      ({ message }) => message.includes('CLUSTERDOWN'),
-    ),
-  )
-
   // A call that waits without a limit falls back once its own server stops serving, although that was down already.
   const waiting = isDegraded(findKey(7), Infinity)
   await sleep(1500)
   await second.command('CONFIG', 'SET', 'requirepass', 'unknown')
   assert.equal(await withTimeout(20_000, waiting, 'the waiting call'), true)
+
+  // A key that has fallen back stays there until the cluster is up, even if its server replies again.
+  await second.command('CONFIG', 'SET', 'requirepass', '')
+  const isWaitingForCluster = ({ name, error }) => name !== nameOf(second) || error?.includes('CLUSTERDOWN')
+  await waitFor(() => redlock.stats().nodes.every(isWaitingForCluster))
+  assert.equal(await isDegraded(findKey(7), 0), true)
 })
 
 test('the ACL in SECURITY.md allows everything that holders and waiters send', async (t) => {

@@ -28,19 +28,22 @@ type State =
   | 'tripped'
   /** All calls wait at the fallback. */
   | 'open'
-  /** There is a quorum, but it has granted no lock since the last failure. If it is lost, that outage simply goes on. */
+  /** There is a quorum, but it has granted no lock since the breaker was open. If it is lost, that outage simply goes on. */
   | 'halfOpen'
 
 /** What the states of the nodes amount to. */
 type Condition = 'quorum' | 'outage' | 'connecting' | 'clusterDown'
 
-/** The next state, by the present one and the condition of the nodes. Only a failed call leads into `tripped`. */
+/**
+ * The next state, by the present one and the condition of the nodes. Only a failed call leads into `tripped`. An open breaker
+ * waits for a quorum, because a cluster's server that is back still says for two seconds that the cluster is down.
+ */
 const TRANSITIONS: Record<State, Record<Condition, State>> = {
   closed: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   undecided: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   failing: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
-  tripped: { quorum: 'halfOpen', outage: 'tripped', connecting: 'undecided', clusterDown: 'undecided' },
-  open: { quorum: 'halfOpen', outage: 'open', connecting: 'open', clusterDown: 'undecided' },
+  tripped: { quorum: 'closed', outage: 'tripped', connecting: 'undecided', clusterDown: 'undecided' },
+  open: { quorum: 'halfOpen', outage: 'open', connecting: 'open', clusterDown: 'open' },
   halfOpen: { quorum: 'halfOpen', outage: 'open', connecting: 'undecided', clusterDown: 'undecided' },
 }
 
@@ -56,6 +59,19 @@ const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State 
   halfOpen: { after: 'recoveredAfter', next: 'closed' },
 }
 
+/** Calls with one TTL that wait in the fallback, although the nodes may serve other calls. */
+interface Detour {
+  readonly route: Route
+  /** The calls stay at least until then, which is {@link DETOUR_MS} after the nodes have last failed such a call. */
+  keptUntil: number
+}
+
+/**
+ * Nodes that are too slow for a TTL show no sign of when that ends, except that calls cease to fail. So the calls that have
+ * fallen back return after this long without a failure.
+ */
+const DETOUR_MS = 1000
+
 export class CircuitBreaker {
   readonly #primary: LockSource
   readonly #partition: Partition
@@ -67,8 +83,8 @@ export class CircuitBreaker {
   #atNodes = new Route(null)
   /** Null unless the breaker is tripped or open. */
   #atFallback: Route | null = null
-  /** By TTL, the calls that stay in the fallback because restarted servers are still too young for them. */
-  readonly #detours = new Map<number, Route>()
+  /** By TTL, the calls that the nodes have failed without an outage, for example because they are too young or too slow. */
+  readonly #detours = new Map<number, Detour>()
   /** Resolves once the waiters that are moving have arrived. Until then, a new call would overtake them. */
   arrival: Promise<void> | null = null
 
@@ -84,7 +100,7 @@ export class CircuitBreaker {
 
   /** A call never goes to the fallback while there is a quorum, even if the breaker has not heard of it yet. */
   chooseRoute(key: LockKey): Route {
-    if (this.#atFallback !== null && this.#partition.hasQuorum) this.#enter('halfOpen')
+    if (this.#atFallback !== null && this.#partition.hasQuorum) this.#enter(TRANSITIONS[this.#state].quorum)
 
     const isAwaited = this.#state === 'tripped' && this.#atNodes.hasWaiterFor(key)
     return this.#atFallback === null || isAwaited ? this.#atNodes : this.#atFallback
@@ -92,12 +108,7 @@ export class CircuitBreaker {
 
   /** Where a call waits in the fallback while restarted servers are too young for its TTL. Undefined if they are not. */
   findDetour(ttl: number, outage: QuorumUnavailableError): Route | undefined {
-    if (!this.#detours.has(ttl) && this.#partition.isTooYoungFor(ttl)) {
-      const detour = new Route(outage)
-      this.#detours.set(ttl, detour)
-      this.#watchDetour(ttl, detour)
-    }
-    return this.#detours.get(ttl)
+    return this.#partition.isTooYoungFor(ttl) ? this.#openDetour(ttl, outage).route : undefined
   }
 
   /** Whether a new call would be sent to the fallback. */
@@ -126,18 +137,20 @@ export class CircuitBreaker {
   }
 
   /**
-   * A call's wait has ended in an outage. While there is a quorum, that concerns only this call, whose TTL may be too
-   * long for restarted servers. But the engine may also be just about to notice that the nodes hang.
+   * A call's wait has ended in an outage. Returns the route on which it falls back.
    *
-   * Returns the route on which the call falls back. That is one of its own if the nodes have failed it for no known reason.
+   * The waiters for other keys stay where they are, and so the breaker never opens here. Unless it knows of the outage too,
+   * the failure may concern only this call, or the engine is just about to notice that the nodes hang.
    */
   handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError): Route {
     this.handleNodeChange()
 
-    if (this.#partition.hasQuorum) this.#enter('halfOpen')
-    else if (this.#state === 'failing' || this.#state === 'tripped') this.#trip(key, outage)
-    else if (this.#state !== 'open') this.#enter('open', outage)
-    return this.#atFallback ?? this.findDetour(ttl, outage) ?? new Route(outage)
+    if (this.#state === 'failing' || this.#state === 'tripped') this.#trip(key, outage)
+    if (this.#atFallback !== null) return this.#atFallback
+
+    const detour = this.#openDetour(ttl, outage)
+    detour.keptUntil = this.#clock.now() + DETOUR_MS
+    return detour.route
   }
 
   /** Bypasses `#enter`, because the timer runs on. */
@@ -161,7 +174,7 @@ export class CircuitBreaker {
     return TRANSITIONS[this.#state][getCondition(stats)]
   }
 
-  #enter(state: State, outage?: QuorumUnavailableError): void {
+  #enter(state: State): void {
     this.#cancelTimeout?.()
     // A source that is draining takes no new calls, so the waiters have to stay where they are.
     if (this.#primary.isDraining) return
@@ -171,7 +184,7 @@ export class CircuitBreaker {
     this.#startTimeout()
 
     if (state !== 'open') this.#leaveFallback()
-    else if (!wasOpen) this.#leaveNodes(outage ?? this.#describeOutage())
+    else if (!wasOpen) this.#leaveNodes(this.#describeOutage())
   }
 
   #leaveFallback(): void {
@@ -200,22 +213,34 @@ export class CircuitBreaker {
     this.#cancelTimeout = this.#clock.after(TIMING[timeout.after], onTimeout, { unref: true })
   }
 
+  #openDetour(ttl: number, outage: QuorumUnavailableError): Detour {
+    let detour = this.#detours.get(ttl)
+    if (detour === undefined) {
+      detour = { route: new Route(outage), keptUntil: -Infinity }
+      this.#detours.set(ttl, detour)
+      this.#watchDetour(ttl, detour)
+    }
+    return detour
+  }
+
   /** Servers grow old enough without any event. */
-  #watchDetour(ttl: number, detour: Route): void {
+  #watchDetour(ttl: number, detour: Detour): void {
     const recheck = () => {
       this.#endNeedlessDetours()
       if (this.#detours.get(ttl) === detour) this.#watchDetour(ttl, detour)
     }
-    this.#clock.after(TIMING.recheckInterval, recheck, { unref: true })
+    const keptForMs = detour.keptUntil - this.#clock.now()
+    this.#clock.after(keptForMs > 0 ? keptForMs : TIMING.recheckInterval, recheck, { unref: true })
   }
 
   #endNeedlessDetours(): void {
-    for (const [ttl, detour] of this.#detours) {
-      const canReturn = this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl) && !this.#primary.isDraining
-      if (!canReturn && !detour.isEmpty) continue
+    for (const [ttl, { route, keptUntil }] of this.#detours) {
+      const mayBeServed = this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl)
+      const canReturn = mayBeServed && this.#clock.now() >= keptUntil && !this.#primary.isDraining
+      if (!canReturn && !route.isEmpty) continue
 
       this.#detours.delete(ttl)
-      this.#end(detour)
+      this.#end(route)
     }
   }
 

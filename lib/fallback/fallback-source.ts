@@ -16,13 +16,16 @@ import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
 import { warnOfSuspiciousKey } from '../lock/suspicious-key'
-import { type LockRequest, parseRequest, type Settings, TIMING, withWait } from '../options/options'
+import { type LockRequest, parseRequest, type Settings, withWait } from '../options/options'
 import { BaseRedlock, type Redlock } from '../redlock'
 import { getAbortReason } from '../runtime/abort-listeners'
 import { getControl } from '../runtime/control'
 import { PARTS } from '../runtime/symbols'
 import type { CloseOptions, Stats } from '../types'
 import { CircuitBreaker } from './circuit-breaker'
+
+/** How long a call waits for a holder on nodes that may still be refusing, before it checks on them again. */
+const PROBE_WAIT_MS = 1000
 
 export class FallbackSource implements LockSource {
   readonly #redlock: Redlock
@@ -110,7 +113,7 @@ export class FallbackSource implements LockSource {
     breaker: CircuitBreaker,
     outage: QuorumUnavailableError,
   ): Promise<Lease> {
-    for (let wait = 0; ; wait = Math.min(this.#getRemainingMs(deadline), TIMING.fallbackAfter)) {
+    for (let wait = 0; ; wait = Math.min(this.#getRemainingMs(deadline), PROBE_WAIT_MS)) {
       try {
         return await this.#askPrimary({ ...withWait(request, this.#settings, wait), hasOwnWait: true }, breaker)
       } catch (error) {

@@ -13,7 +13,7 @@ describe('while the nodes fail and recover', () => {
   const isDegraded = ({ degraded }) => degraded
 
   test('a try-lock that falls back in a blip takes no waiter with it, nor the new calls behind one', async (t) => {
-    overrideTiming(t, { fallbackAfter: 1000 })
+    overrideTiming(t, { fallbackAfter: 3000 })
     const { nodes, redlock } = openWithFallback(t, 'local')
     const holder = await redlock.acquire('busy', 30_000)
     const before = redlock.withLock('busy', 5000, isDegraded)
@@ -30,7 +30,7 @@ describe('while the nodes fail and recover', () => {
   })
 
   test('a try-lock that falls back takes the waiters for its own key with it, and no others', async (t) => {
-    overrideTiming(t, { fallbackAfter: 1000 })
+    overrideTiming(t, { fallbackAfter: 3000 })
     const { nodes, redlock } = openWithFallback(t, 'local')
     await nodes.failNodes(3)
     const waiters = ['a', ['a', 'b'], 'b', 'c'].map((key) => outcome(redlock.withLock(key, 5000, isDegraded)))

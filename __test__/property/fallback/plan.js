@@ -46,7 +46,7 @@ function drawRealHistory(seed, fault) {
 
   const faults = []
   let at = 0
-  for (const length of dice.pick([400, 5000], [5000, 400])) {
+  for (const length of dice.pick([400, 7000], [7000, 400])) {
     at += dice.pick(300, 1500)
     faults.push({ at, fault, count: dice.pick(2, 3) })
     at += length
@@ -121,9 +121,9 @@ function drawFaults(dice, duration) {
     dice.pick(
       () => stop(1, 2000),
       () => stop(dice.pick(2, 3), 100),
-      () => stop(dice.pick(2, 3), dice.pick(1100, 1500, 3000, 8000)),
-      () => stop(dice.pick(2, 3), dice.pick(1100, 1500, 3000, 8000)),
-      () => flap(dice.pick(100, 700, 1200), dice.pick(20, 300, 1500, 2500)),
+      () => stop(dice.pick(2, 3), dice.pick(1500, 2900, 3100, 4000, 8000)),
+      () => stop(dice.pick(2, 3), dice.pick(1500, 2900, 3100, 4000, 8000)),
+      () => flap(dice.pick(100, 1200, 3200), dice.pick(20, 300, 1500, 2500)),
       () => restart(dice.pick(100, 1500)),
     )()
   }

@@ -7,7 +7,8 @@ const assert = require('node:assert/strict')
 const { LockContendedError, QuorumUnavailableError, RedlockClosedError } = require('../../..')
 
 // The figures of the guide. They are not imported, so that a change to the library's would be noticed.
-const SWITCH_MS = 1000
+const SWITCH_MS = 3000
+const RETURN_MS = 1000
 const SAME_OUTAGE_MS = 2000
 const DEFAULT_WAIT_MS = 25_000
 const DEFAULT_OUTAGE_WAIT_MS = 6550
@@ -146,7 +147,6 @@ class Referee {
   }
 
   #onQuorumBack(instance) {
-    if (instance.trippedAt !== Infinity) instance.outageSeenAt = this.#world.now()
     instance.trippedAt = Infinity
 
     for (const call of this.#waiters) {
@@ -182,7 +182,7 @@ class Referee {
 
   /** Servers have been old enough for a TTL for a second if they would grant one that is a second longer. */
   #wasTtlRefusedLately({ ttl }) {
-    return this.#world.mayRefuseTtl(ttl + SWITCH_MS)
+    return this.#world.mayRefuseTtl(ttl + RETURN_MS)
   }
 
   #continuesOutage(instance) {
@@ -194,7 +194,7 @@ class Referee {
   #checkFallbackIsNeeded(call, instance) {
     if (call.hasLongTtl && this.#wasTtlRefusedLately(call)) return
 
-    const isInTime = this.#age(instance.quorumSince) <= SWITCH_MS
+    const isInTime = this.#age(instance.quorumSince) <= RETURN_MS
     this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
 
     const hasReason = call.isFollower || call.began >= instance.trippedAt || this.#continuesOutage(instance)
@@ -212,7 +212,7 @@ class Referee {
     const noticeableSince = Math.max(faultySince(call.instance), call.began)
     const outageSince = Math.min(this.#instances[call.instance].lostSince, noticeableSince)
     const dueAt = Math.max(outageSince + SWITCH_MS, call.began, isForFreeKey(call) ? 0 : this.#releasedAt)
-    this.#expect(this.#age(dueAt) <= slack, `${call.name} does not wait for the nodes after a second of an outage`)
+    this.#expect(this.#age(dueAt) <= slack, `${call.name} does not wait for the nodes after three seconds of an outage`)
   }
 
   #checkExclusion(call, lock) {

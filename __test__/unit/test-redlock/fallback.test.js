@@ -5,7 +5,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { RedlockClosedError } = require('../../..')
-const { openWithFallback, outcome } = require('./helpers')
+const { open, openWithFallback, outcome } = require('./helpers')
 
 test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time through an outage, and uses the nodes again once they recover', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
@@ -14,7 +14,7 @@ test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time
   const short = outcome(redlock.acquire('c', 5000, { wait: 400 }))
   await nodes.advance(400)
   assert.equal(short.value.degraded, true)
-  await nodes.advance(600)
+  await nodes.advance(2600)
   assert.equal(first.value.degraded, true)
   const isDegraded = () => redlock.withLock('b', 5000, (lock) => lock.degraded)
   assert.equal(await isDegraded(), true)
@@ -23,7 +23,7 @@ test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time
   assert.equal(redlock.stats().degraded, false)
 })
 
-test('after an outage, all calls that arrive together ask the nodes, and the next outage begins with a new second of grace', async (t) => {
+test('after an outage, all calls that arrive together ask the nodes, and the next outage begins with a new period of grace', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   const fallsBack = (key, wait) => redlock.withLock(key, 5000, ({ degraded }) => degraded, { wait })
   const liveThroughOutage = async () => {
@@ -89,4 +89,104 @@ test('after nodes restart, a call uses the fallback only if its TTL is longer th
   await restartTwoNodes(nodes)
   const isDegraded = (ttl) => redlock.withLock('a', ttl, (lock) => lock.degraded, { wait: 0 })
   for (const ttl of [60_000, 60_000, 1000, 60_000, 1000]) assert.equal(await isDegraded(ttl), ttl === 60_000)
+})
+
+const isDegraded = ({ degraded }) => degraded
+
+/** Another instance holds `key` on the nodes, and a call of `redlock` waits for it. */
+async function waitBehindHolder(t, nodes, redlock, key) {
+  await open(t, { with: nodes }).acquire(key, 60_000, { renew: true })
+  const waiter = outcome(redlock.withLock(key, 5000, isDegraded, { wait: 600_000 }))
+  await nodes.settled()
+  return waiter
+}
+
+test("the engine's pause after a restart ends well before waiters go to the fallback", async (t) => {
+  // Sentinel takes a second to notice a promotion, during which the engine pauses too.
+  for (const [nodeCount, earlierPauseMs] of [
+    [1, 1500],
+    [3, 500],
+  ]) {
+    const { nodes, redlock } = openWithFallback(t, 'local', { nodes: nodeCount })
+    const waiter = await waitBehindHolder(t, nodes, redlock, 'busy')
+
+    await nodes.failNodes(nodeCount)
+    await nodes.advance(earlierPauseMs)
+    for (let node = 0; node < nodeCount; node += 1) await nodes.restartNode(node)
+    await nodes.failNodes(0)
+    assert.equal(redlock.stats().hasQuorum, false)
+
+    await nodes.advance(10_000)
+    assert.equal(waiter.state, 'pending')
+  }
+})
+
+test('a try-lock that falls back in a blip does not move the waiters for other keys in the next one', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  const waiter = await waitBehindHolder(t, nodes, redlock, 'busy')
+
+  for (const key of ['first', 'second']) {
+    await nodes.failNodes(3)
+    assert.equal((await redlock.tryAcquire(key, 5000)).degraded, true)
+    await nodes.advance(400)
+    await nodes.failNodes(0)
+    await nodes.advance(400)
+  }
+  assert.equal(waiter.state, 'pending')
+})
+
+test('a quorum that is lost within two seconds, before it has granted a lock, is the same outage', async (t) => {
+  for (const [quorumMs, state] of [
+    [1900, 'resolved'],
+    [2100, 'pending'],
+  ]) {
+    const { nodes, redlock } = openWithFallback(t, 'local')
+    await nodes.failNodes(3)
+    await nodes.advance(3000)
+    await nodes.failNodes(0)
+    await nodes.advance(quorumMs)
+
+    await nodes.failNodes(3)
+    const call = outcome(redlock.withLock('key', 5000, isDegraded))
+    await nodes.advance(100)
+    assert.equal(call.state, state)
+  }
+})
+
+test('the waiters that follow a call into the fallback keep their order, whichever key has taken them along', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await nodes.failNodes(3)
+  const order = []
+  for (const key of ['b', ['a', 'b']]) outcome(redlock.withLock(key, 5000, () => order.push(key)))
+
+  await redlock.tryAcquire('a', 100).then((lock) => lock?.release())
+  await nodes.advance(100)
+  assert.deepEqual(order, ['b', ['a', 'b']])
+})
+
+test('a call that is made at the moment of a recovery does not overtake the waiters that return', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await nodes.failNodes(3)
+  await nodes.advance(3000)
+  await redlock.acquire('key', 60_000)
+
+  const order = []
+  const call = (name) => outcome(redlock.withLock('key', 5000, () => order.push(name)))
+  call('old')
+  redlock.on('nodeUp', () => redlock.stats().hasQuorum && call('new'))
+  await nodes.failNodes(0)
+  await nodes.advance(100)
+  assert.equal(order[0], 'old')
+})
+
+test('a waiter whose TTL is too long for restarted servers keeps its place in the fallback', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await restartTwoNodes(nodes)
+  await redlock.acquire('key', 60_000, { wait: 0 })
+  outcome(redlock.acquire('key', 60_000))
+  await nodes.advance(7000)
+
+  const { aborted } = redlock.stats()
+  await nodes.advance(10_000)
+  assert.equal(redlock.stats().aborted, aborted)
 })

@@ -1,0 +1,59 @@
+'use strict'
+
+// What a circuit breaker makes of a call that fails although the nodes have a quorum. Nodes in memory are never too slow, so
+// these tests report such a failure themselves.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+const { QuorumUnavailableError } = require('../..')
+const { CircuitBreaker } = require('../../dist/fallback/circuit-breaker')
+const { PARTS } = require('../../dist/runtime/symbols')
+const { open, outcome } = require('./test-redlock/helpers')
+
+const REQUEST = { key: 'key', ttl: 2000, signal: null }
+const OUTAGE = new QuorumUnavailableError('too few nodes have voted in time', { key: 'key', attempts: 1 })
+
+function createBreaker(t) {
+  const nodes = open(t)
+  const { source, redis, settings, emitter } = nodes[PARTS]()
+  const breaker = new CircuitBreaker(source, redis.partitions[0], settings.clock)
+  emitter.observe('partitionChange', () => breaker.handleNodeChange())
+  return { nodes, breaker }
+}
+
+/** A call that never gets its lock. It resolves when it has to move. */
+function waitOn(route) {
+  const waitForWithdrawal = ({ signal }) =>
+    new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
+  return outcome(route.wait(REQUEST, waitForWithdrawal))
+}
+
+test('a backlog stays in the fallback while calls go on failing, and returns a second after the last', async (t) => {
+  const { nodes, breaker } = createBreaker(t)
+  await nodes.settled()
+  const waiter = waitOn(breaker.handleFailure(REQUEST, OUTAGE))
+
+  for (let i = 0; i < 5; i += 1) {
+    await nodes.advance(900)
+    waitOn(breaker.handleFailure(REQUEST, OUTAGE))
+  }
+  await nodes.advance(999)
+  assert.equal(waiter.state, 'pending')
+
+  await nodes.advance(1)
+  assert.equal(waiter.state, 'resolved')
+})
+
+test('a call that fails just before the nodes are known to be down does not shorten the wait of others', async (t) => {
+  const { nodes, breaker } = createBreaker(t)
+  await nodes.settled()
+  const waiter = waitOn(breaker.chooseRoute('other'))
+
+  breaker.handleFailure(REQUEST, OUTAGE)
+  await nodes.failNodes(3)
+  await nodes.advance(2999)
+  assert.equal(waiter.state, 'pending')
+
+  await nodes.advance(1)
+  assert.equal(waiter.state, 'resolved')
+})
