@@ -7,9 +7,11 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { pathToFileURL } = require('node:url')
+const { FallbackLock, Redlock } = require('../../..')
 const { Client, startPostgres } = require('../../integration/fallback/postgres')
 const { loadTool, resolveTool } = require('../../../testbed/peers')
 const { RedisServer } = require('../../../testbed/redis-server')
+const { waitFor } = require('../../../testbed/wait')
 const { createSuiteScope } = require('../../helpers/suite')
 const { readSamples } = require('../docs/samples')
 const { startMariadb } = require('./mariadb')
@@ -29,6 +31,14 @@ function fromPage(statement) {
 
 const TABLE = 'CREATE TABLE products (id int PRIMARY KEY, stock int NOT NULL, fence bigint NOT NULL DEFAULT 0)'
 
+/** Sells one item as the page advises for a degraded lock. `adapt` translates a statement for another database. */
+async function sellDegraded({ select, change }, id, adapt = (statement) => statement) {
+  await change('BEGIN', [])
+  const [{ stock }] = await select(adapt(fromPage('SELECT stock FROM products WHERE id = $1 FOR UPDATE;')), [id])
+  await change(adapt(fromPage('UPDATE products SET stock = $1, fence = fence + 1 WHERE id = $2;')), [stock - 1, id])
+  await change('COMMIT', [])
+}
+
 /** `select` resolves with the rows of a statement, and `change` with the number of rows that the client reports. */
 async function createMysqlStore({ select, change }) {
   const claim = fromPage('UPDATE products SET fence = ? WHERE id = ? AND fence <= ?;')
@@ -43,6 +53,7 @@ async function createMysqlStore({ select, change }) {
       return rows[0]?.stock ?? null
     },
     write: async (id, token, stock) => (await change(write, [stock, id, token])) === 1,
+    sellDegraded: (id) => sellDegraded({ select, change }, id, (statement) => statement.replaceAll(/\$\d/g, '?')),
   }
 }
 
@@ -64,10 +75,12 @@ const stores = {
     suite.after(() => db.end())
     await db.connect()
     await db.query(TABLE)
+    const run = async (sql, values) => (await db.query(sql, values)).rows
     return {
       create: (id, stock) => db.query('INSERT INTO products (id, stock) VALUES ($1, $2)', [id, stock]),
       read: async (id, token) => (await db.query(read, [token, id])).rows[0]?.stock ?? null,
       write: async (id, token, stock) => (await db.query(write, [token, id, stock])).rowCount === 1,
+      sellDegraded: (id) => sellDegraded({ select: run, change: run }, id),
     }
   },
 
@@ -137,6 +150,32 @@ for (const [name, start] of Object.entries(stores)) {
       assert.equal(await store.read(3, -1), null)
       assert.equal(await store.write(3, -1, 1), false)
       assert.equal(await store.read(3, 1), 100)
+    })
+
+    if (name === 'Redis') return
+
+    test(`the documented write without a token in ${name} stops an earlier holder, but none after the outage`, async (t) => {
+      const server = await RedisServer.start()
+      t.after(() => server.stop())
+      const redlock = new FallbackLock(new Redlock({ nodes: server.url, fencing: true }), 'local')
+      t.after(() => redlock.close())
+      const getToken = (wait = 60_000) => redlock.withLock('product', 5000, (lock) => lock.fencingToken, { wait })
+
+      await store.create(4, 100)
+      const earlier = await getToken()
+      assert.equal(await store.read(4, earlier), 100)
+
+      await server.kill()
+      await waitFor(() => !redlock.stats().hasQuorum)
+      assert.equal(await getToken(0), -1)
+      for (let i = 0; i < 20; i += 1) await store.sellDegraded(4)
+      assert.equal(await store.write(4, earlier, 99), false)
+
+      await server.restart()
+      await waitFor(() => redlock.stats().hasQuorum)
+      const later = await getToken()
+      assert.equal(await store.read(4, later), 80)
+      assert.equal(await store.write(4, later, 79), true)
     })
   })
 }
