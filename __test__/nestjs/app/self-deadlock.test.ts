@@ -59,6 +59,14 @@ test('a locked method that calls withLock() for its own key gets a reentrant err
   }
 })
 
+test('a reader that asks for the write lock gets a reentrant error, and so does a writer that asks for the read lock', async (t) => {
+  const { redlock } = (await startApp(t)).orders
+  for (const shared of [true, false]) {
+    const inner = () => redlock.withLock('lock:price', ttl, assert.fail as () => void, { shared: !shared, wait: 10 })
+    assert.equal((await failureOf(redlock.withLock('lock:price', ttl, inner, { shared }))).reentrant, true)
+  }
+})
+
 test('a locked method may start another method with the same key without awaiting it, and that method runs afterwards', async (t) => {
   const { orders } = await startApp(t)
   const [later] = (await orders.pay(() => [orders.archive()])) as Promise<string>[]

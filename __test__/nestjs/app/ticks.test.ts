@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test'
 import type { ModuleMetadata, Type } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule'
+import { FallbackLock } from 'quorlock'
 import { currentLock, getRedlockToken, WithLock } from 'quorlock/nestjs'
 import { DistributedCron, type DistributedCronOptions } from 'quorlock/nestjs/schedule'
 import { TestRedlock } from 'quorlock/testing'
@@ -23,8 +24,9 @@ function createCluster(t: TestContext, start = '2027-01-04T12:00:30Z') {
   const logger = new Recorder()
   t.mock.method(process, 'emitWarning', (message: string) => logger.warn(message))
 
-  async function addReplica(provider: Type, { imports = [] }: ModuleMetadata = {}) {
-    const redlock = new TestRedlock({ with: nodes })
+  async function addReplica(provider: Type, { imports = [] }: ModuleMetadata = {}, fallback?: 'local') {
+    const strict = new TestRedlock({ with: nodes })
+    const redlock = fallback === undefined ? strict : new FallbackLock(strict, fallback)
     const providers = [provider, { provide: getRedlockToken(), useValue: redlock }]
     const module = moduleOf({ imports: [ScheduleModule.forRoot(), ...imports], providers })
     const app = await NestFactory.createApplicationContext(module, { logger, abortOnError: false })
@@ -42,7 +44,7 @@ function createCluster(t: TestContext, start = '2027-01-04T12:00:30Z') {
   }
 
   const getProblems = () => logger.lines.filter((line) => /^(warn|error)/.test(line))
-  return { addReplica, pass, getProblems, settled: () => nodes.settled() }
+  return { nodes, addReplica, pass, getProblems, settled: () => nodes.settled() }
 }
 
 const getTime = () => new Date().toISOString().slice(11, 19)
@@ -324,20 +326,36 @@ test('a long run keeps its lock, and the ticks that are due meanwhile are skippe
   assert.deepEqual(runs, ['12:20:00', '13:00:00'])
 })
 
-test('after maxHold, a run that hangs loses its lock, and the next tick runs', async (t) => {
-  const { addReplica, pass } = createCluster(t)
-  const signals: (AbortSignal | undefined)[] = []
-  const { Job } = createJob(EVERY_MINUTE, { maxHold: 20_000 }, () => {
-    signals.push(currentLock()?.signal)
-    return new Promise(() => {})
-  })
-  await addReplica(Job)
+for (const fallback of [undefined, 'local'] as const) {
+  test(`after maxHold, a run that hangs loses its lock${fallback ? ' in the fallback' : ''}, and the next tick runs`, async (t) => {
+    const { nodes, addReplica, pass } = createCluster(t)
+    const signals: (AbortSignal | undefined)[] = []
+    const { Job } = createJob(EVERY_MINUTE, { maxHold: 20_000 }, () => {
+      signals.push(currentLock()?.signal)
+      return new Promise(() => {})
+    })
+    await addReplica(Job, {}, fallback)
+    if (fallback) await nodes.failNodes(3)
 
-  await pass(90 * SECOND, 30 * SECOND)
-  assert.deepEqual(
-    signals.map((signal) => signal?.reason?.code),
-    ['ERR_LOCK_LOST', undefined],
-  )
+    await pass(100 * SECOND, 10 * SECOND)
+    assert.deepEqual(
+      signals.map((signal) => signal?.reason?.code),
+      ['ERR_LOCK_LOST', undefined],
+    )
+  })
+}
+
+test('a tick still runs if the nodes grant its claim only after the next tick was due', async (t) => {
+  const { nodes, addReplica, pass, getProblems } = createCluster(t)
+  const { Job, runs } = createJob('* * * * * *')
+  const job = (await addReplica(Job)).getJob()
+  await nodes.failNodes(3)
+  await pass(SECOND)
+  job.stop()
+
+  await pass(3 * SECOND)
+  await nodes.failNodes(0)
+  assert.deepEqual([runs, getProblems()], [['12:00:34'], []])
 })
 
 test('other decorators see only real runs, above and below, and a call by hand is an ordinary call', async (t) => {
