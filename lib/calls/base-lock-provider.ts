@@ -473,7 +473,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
 
       const { source, emitter } = this.#context
       this.#control.drain()
-      this.#closePromise ??= source.close(options).finally(() => emitter.clear())
+      this.#closePromise ??= source.close(options).finally(() => emitter.close())
       return this.#closePromise
     } catch (error) {
       return Promise.reject(error)

@@ -1,6 +1,6 @@
 // What all calls share: the parts of their instance, and the way in which they report their outcome.
 
-import { isContention, LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
 import { AcquireTrace, channels } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
 import type { LockSource } from '../lock/source'
@@ -35,5 +35,5 @@ export function reportFailure(
   else trace?.failed(error, request.signal)
 
   const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError
-  if (isRefusal && !isExpected) emitter.reportFailure(error)
+  if ((isRefusal && !isExpected) || error instanceof RedlockClosedError) emitter.reportFailure(error)
 }

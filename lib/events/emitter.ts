@@ -3,7 +3,7 @@
 import { EventEmitter } from 'node:events'
 import { isPromise } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
-import type { LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import type { LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
 import { validateFunction } from '../errors/validate'
 import { unwrapProxy } from '../runtime/control'
 import { getErrorMessage, warn } from '../runtime/warnings'
@@ -25,7 +25,9 @@ export interface Partition {
 /** What the modules of this package can observe: the public events, and a few more. */
 interface Observable extends RedlockEvents {
   /** A call that did not expect it has failed to acquire its lock. */
-  failure: LockContendedError | QuorumUnavailableError
+  failure: LockContendedError | QuorumUnavailableError | RedlockClosedError
+  /** `close()` is about to resolve, and the process may end right after that. */
+  closed: undefined
   /** The message and the code of a warning. While somebody observes this, there is no process warning. */
   warning: string
   /** A node of this partition has changed its state. The public events may omit that, because they describe shards. */
@@ -72,9 +74,14 @@ export class Emitter {
     this.#followers.push(follower)
   }
 
-  clear(): void {
+  /** Removes all listeners and observers, except those of `failure`, because a closed instance still refuses calls. */
+  close(): void {
+    this.#notifyObservers('closed', undefined)
+
     this.#instance?.removeAllListeners()
-    this.#observers.removeAllListeners()
+    for (const name of this.#observers.eventNames()) {
+      if (name !== 'failure') this.#observers.removeAllListeners(name)
+    }
   }
 
   emit<E extends keyof RedlockEvents>(name: E, payload: RedlockEvents[E]): void {

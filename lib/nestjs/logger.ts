@@ -64,8 +64,11 @@ export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void
   const { emitter } = redlock[PARTS]()
   emitter.observe('warning', warn)
 
-  const logFailure = createFailureLog(warn)
-  emitter.observe('failure', (error) => logFailure(error, concernsAllKeys(redlock, error) ? OUTAGE : String(error.key)))
+  const failures = createFailureLog(warn)
+  emitter.observe('failure', (error) =>
+    failures.add(error, concernsAllKeys(redlock, error) ? OUTAGE : String(error.key)),
+  )
+  emitter.observe('closed', failures.flushAll)
 }
 
 /**
@@ -91,37 +94,58 @@ interface SuppressedFailures {
   lastError?: LockError
 }
 
+interface FailureLog {
+  add(error: LockError, key: ThrottleKey): unknown
+  /** Writes the counts that are not due yet, because the process may not live until then. */
+  flushAll(): void
+}
+
 /**
- * Creates a function that logs calls which got no lock, in at most one line per key every ten seconds. The first
+ * Creates a log for calls which got no lock, in at most one line per key every ten seconds. The first
  * failure is logged at once. Later ones are counted, and summed up with the message of the most recent error, which
  * names the holder.
  */
-function createFailureLog(warn: WriteLog): (error: LockError, key: ThrottleKey) => unknown {
+function createFailureLog(warn: WriteLog): FailureLog {
   const throttled = new Map<ThrottleKey, SuppressedFailures>()
 
   // A timer keeps the async context in which it was set, and with it the refused request and its body.
   const runOutsideRequest = AsyncLocalStorage.snapshot()
 
-  function writeLine(key: ThrottleKey, count: number, error: LockError): unknown {
-    const suppressed: SuppressedFailures = { count: 0 }
-    throttled.set(key, suppressed)
-    runOutsideRequest(() => systemClock.after(THROTTLE_MS, () => flush(key, suppressed), { unref: true }))
+  const write = (count: number, error: LockError) =>
+    warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.message}`)
 
-    return warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.message}`)
+  function throttle(key: ThrottleKey): void {
+    throttled.set(key, { count: 0 })
+
+    const end = () => (flush(key) ? throttle(key) : throttled.delete(key))
+    runOutsideRequest(() => systemClock.after(THROTTLE_MS, end, { unref: true }))
   }
 
-  function flush(key: ThrottleKey, { count, lastError }: SuppressedFailures): void {
-    throttled.delete(key)
-    // This runs in a timer, where an error of the user's logger would end the process.
-    if (lastError !== undefined) callListener('failure', () => writeLine(key, count, lastError))
+  /** Writes the key's suppressed failures, and returns whether there were any. */
+  function flush(key: ThrottleKey): boolean {
+    const { count, lastError } = throttled.get(key) as SuppressedFailures
+    if (lastError === undefined) return false
+
+    throttled.set(key, { count: 0 })
+    // This may run in a timer, where an error of the user's logger would end the process.
+    callListener('failure', () => write(count, lastError))
+    return true
   }
 
-  return (error, key) => {
-    const suppressed = throttled.get(key)
-    if (suppressed === undefined) return writeLine(key, 1, error)
+  return {
+    add(error, key) {
+      const suppressed = throttled.get(key)
+      if (suppressed === undefined) {
+        throttle(key)
+        return write(1, error)
+      }
 
-    suppressed.count += 1
-    suppressed.lastError = error
-    return undefined
+      suppressed.count += 1
+      suppressed.lastError = error
+      return undefined
+    },
+    flushAll() {
+      for (const key of throttled.keys()) flush(key)
+    },
   }
 }

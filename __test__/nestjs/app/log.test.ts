@@ -10,6 +10,7 @@ import { RedlockModule, RedlockService } from 'quorlock/nestjs'
 import { PostgresLockProvider, type PostgresPool } from 'quorlock/postgres'
 import {
   anotherCopy,
+  failureOf,
   freePort,
   memory,
   moduleOf,
@@ -203,6 +204,28 @@ test('failed attempts to lock a key are logged at most once in ten seconds, with
   assert.match(second ?? '', /^warn \[Redlock\] 3 calls got no lock: /)
   for (const line of refused()) assert.match(line, held)
   await lock.release()
+})
+
+test('the calls that a shutdown refuses are all in the log by the time that it ends, and so is a later one', async (t) => {
+  for (const fallback of [undefined, 'local'] as const) {
+    const [logger, nodes] = [new Recorder(), memory()]
+    const other = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger: false })] })
+    const lock = await other.get(RedlockService, { strict: false }).acquire('lock:a', 60_000)
+
+    const app = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger, fallback })] })
+    const redlock = app.get(RedlockService, { strict: false })
+    const call = (key: string) => failureOf(redlock.withLock(key, 5000, () => assert.fail(), { wait: Infinity }))
+    const calls = Array.from({ length: 14 }, () => call('lock:a'))
+    await waitFor(() => redlock.stats().waiting === 14)
+
+    const refused = () => logger.lines.flatMap((line) => /] (.*) got no lock: .*shutting down/.exec(line)?.[1] ?? [])
+    await app.close()
+    assert.deepEqual(refused(), ['a call', '13 calls'])
+
+    await call('lock:b')
+    assert.equal(refused().length, 3)
+    await Promise.all([...calls, lock.release()])
+  }
 })
 
 test('a warning about Redis evicting keys goes to the logger, and becomes a process warning only when logging is off', async (t) => {
