@@ -18,7 +18,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(16);
 const CONFIRMING_PROBES: u32 = 2;
 
 /// It needs no timer, because the engine probes such a node at least once a second, and each reply is an input.
-pub(super) struct Renewal<C> {
+pub(super) struct Replacement<C> {
     stage: Stage<C>,
     next_pause: Duration,
     /// How many write probes in a row have failed on the first connection.
@@ -39,15 +39,15 @@ enum Stage<C> {
     },
 }
 
-/// What the machine has to do for a [`Renewal`].
+/// What the machine has to do for a [`Replacement`].
 pub(super) enum Next<C> {
     Wait,
-    /// Start an attempt, and pass it to [`Renewal::on_attempt_started`].
+    /// Start an attempt, and pass it to [`Replacement::on_attempt_started`].
     Connect,
     TakeOver(Opened<C>),
 }
 
-impl<C> Renewal<C> {
+impl<C> Replacement<C> {
     pub(super) fn new() -> Self {
         Self { stage: Stage::Idle, next_pause: FIRST_PAUSE, failed_probes: 0 }
     }
@@ -56,7 +56,7 @@ impl<C> Renewal<C> {
         matches!(self.stage, Stage::Connecting(attempt) if attempt == id)
     }
 
-    /// Follows the first connection. As soon as that grants anything, the renewal is called off.
+    /// Follows the first connection. As soon as that grants anything, the replacement is called off.
     pub(super) fn advance(&mut self, failed_probes: u32, now: Instant, random: impl FnOnce() -> u64) -> Next<C> {
         // The count may have been reset and have risen again since the last input.
         if failed_probes == 0 || failed_probes < self.failed_probes {
