@@ -84,8 +84,8 @@ describe('the option sharded', () => {
     const { completionQueue } = openCompletionQueue()
     const before = new Set(completionQueue.clients())
     const settings = parseOptions({ nodes: 'redis://127.0.0.1:1', sharded: true })
-    const addRoute = t.mock.method(completionQueue, 'addRoute')
-    addRoute.mock.mockImplementationOnce(() => assert.fail('no resources'), 5)
+    const addClient = t.mock.method(completionQueue, 'addClient')
+    addClient.mock.mockImplementationOnce(() => assert.fail('no resources'), 5)
 
     assert.throws(() => new Router(settings, new Emitter()), /no resources/)
 

@@ -21,7 +21,7 @@ import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
 import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation } from './call'
 import { Closer, DEFAULT_CLOSE_TIMEOUT_MS } from './closer'
-import { type CompletionQueue, openCompletionQueue, type Recipient, type Route } from './completion-queue'
+import { type ClientEntry, type CompletionQueue, openCompletionQueue, type Recipient } from './completion-queue'
 import { startDebugLog } from './debug-log'
 import {
   decodeFailure,
@@ -67,7 +67,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   readonly #nativeClient: binding.NativeClient
   readonly #id: number
   readonly #completionQueue: CompletionQueue
-  readonly #route: Route
+  readonly #queueEntry: ClientEntry
 
   readonly #slots = new Slots()
   readonly #closer: Closer
@@ -93,7 +93,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#nativeClient = openNativeClient(native, settings, completionQueue)
     this.#id = this.#nativeClient.id
     this.#closer = new Closer(this, this.#nativeClient, this.#slots)
-    this.#route = completionQueue.addRoute(this.#id, this, !this.#usesFakeCluster)
+    this.#queueEntry = completionQueue.addClient(this.#id, this, !this.#usesFakeCluster)
     this.#handleReport = createReportHandler(settings, this.#nativeClient, nodeListener, {
       onStateChange: () => emitter.reportPartitionChange(this),
       onPanic: (message) => this.#handlePanic(message),
@@ -527,7 +527,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     } catch (error) {
       warnInternal('a native client could not be closed', error)
     }
-    this.#completionQueue.removeRoute(this.#route)
+    this.#completionQueue.removeClient(this.#queueEntry)
 
     for (const lease of this.#slots.leases.takeAll()) lease.finishRelease('unknown')
     for (const call of this.#slots.calls.takeAll()) call.reject(closedError('lock', call.key))
@@ -558,7 +558,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   /** Has the queued request sent, and keeps the client and the event loop alive until its completion arrives. */
   #expectCompletion(): void {
     this.#scheduleFlush()
-    this.#completionQueue.retain(this.#route, this)
+    this.#completionQueue.retain(this.#queueEntry, this)
   }
 
   #scheduleFlush(): void {

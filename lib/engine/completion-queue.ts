@@ -48,14 +48,14 @@ export interface Recipient {
 }
 
 /** The queue's entry for one client. */
-export class Route {
+export class ClientEntry {
   declare readonly id: number
   /** Whether pending completions of this client keep the event loop alive. */
   declare readonly keepsAlive: boolean
   declare readonly weakClient: WeakRef<Recipient>
   /** A strong reference while the client has work, so that only an idle client can be garbage-collected. */
   declare client: Recipient | null
-  /** Whether the route is in the queue's set of busy routes. */
+  /** Whether the entry is in the queue's set of busy entries. */
   declare isBusy: boolean
 
   constructor(id: number, client: Recipient, keepsAlive: boolean) {
@@ -93,10 +93,10 @@ export class CompletionQueue {
   readonly #buffer = new Int32Array(BUFFER_CAPACITY * Field.End)
   readonly #afterBatchTasks: (() => void)[] = []
 
-  readonly #routes = new Map<number, Route>()
-  readonly #finalizer = new FinalizationRegistry<number>((id) => this.#routes.delete(id))
-  /** The routes that have had work since the last idle check. */
-  readonly #busyRoutes = new Set<Route>()
+  readonly #entries = new Map<number, ClientEntry>()
+  readonly #finalizer = new FinalizationRegistry<number>((id) => this.#entries.delete(id))
+  /** The entries that have had work since the last idle check. */
+  readonly #busyEntries = new Set<ClientEntry>()
   #holdsEventLoop = false
 
   #inlineCollects = 0
@@ -117,25 +117,25 @@ export class CompletionQueue {
 
   // -- Clients
 
-  addRoute(id: number, client: Recipient, keepsAlive: boolean): Route {
-    const route = new Route(id, client, keepsAlive)
-    this.#routes.set(id, route)
+  addClient(id: number, client: Recipient, keepsAlive: boolean): ClientEntry {
+    const entry = new ClientEntry(id, client, keepsAlive)
+    this.#entries.set(id, entry)
     this.#finalizer.register(client, id)
 
-    this.#markBusy(route)
+    this.#markBusy(entry)
     this.#scheduleIdleCheck()
-    return route
+    return entry
   }
 
-  removeRoute(route: Route): void {
-    this.#routes.delete(route.id)
-    route.client = null
+  removeClient(entry: ClientEntry): void {
+    this.#entries.delete(entry.id)
+    entry.client = null
     this.#scheduleIdleCheck()
   }
 
   /** Returns all clients that have been neither closed nor garbage-collected. */
   clients(): Recipient[] {
-    return [...this.#routes.values()]
+    return [...this.#entries.values()]
       .map(({ client, weakClient }) => client ?? weakClient.deref())
       .filter((client) => client !== undefined)
   }
@@ -185,9 +185,9 @@ export class CompletionQueue {
 
   #dispatch(offset: number): void {
     // The client may have been closed or garbage-collected in the meantime.
-    const route = this.#routes.get(this.#buffer[offset + Field.Client] as number)
-    if (route === undefined) return
-    const client = route.client ?? route.weakClient.deref()
+    const entry = this.#entries.get(this.#buffer[offset + Field.Client] as number)
+    if (entry === undefined) return
+    const client = entry.client ?? entry.weakClient.deref()
     if (client === undefined) return
 
     try {
@@ -212,26 +212,26 @@ export class CompletionQueue {
   // -- Lifetimes
 
   /** Keeps a client and the event loop alive. The client calls this whenever it begins to wait for a completion. */
-  retain(route: Route, client: Recipient): void {
-    route.client = client
-    if (!route.isBusy) this.#markBusy(route)
+  retain(entry: ClientEntry, client: Recipient): void {
+    entry.client = client
+    if (!entry.isBusy) this.#markBusy(entry)
 
-    if (!this.#holdsEventLoop && route.keepsAlive) {
+    if (!this.#holdsEventLoop && entry.keepsAlive) {
       this.#holdsEventLoop = true
       this.#native.refEventLoop(this.number)
     }
   }
 
-  #markBusy(route: Route): void {
-    route.isBusy = true
-    this.#busyRoutes.add(route)
+  #markBusy(entry: ClientEntry): void {
+    entry.isBusy = true
+    this.#busyEntries.add(entry)
   }
 
   #scheduleIdleCheck(): void {
     if (this.#microtasksUntilIdle > 0) return
 
-    for (const route of this.#busyRoutes) {
-      if (!route.isWaiting) {
+    for (const entry of this.#busyEntries) {
+      if (!entry.isWaiting) {
         this.#microtasksUntilIdle = IDLE_MICROTASKS
         RESOLVED.then(this.#runIdleCheck)
         return
@@ -253,21 +253,21 @@ export class CompletionQueue {
 
   /** A call that follows its client's last completion has no company to wait for, so it is sent before the turn ends. */
   #flushBusyClients(): void {
-    for (const route of this.#busyRoutes) route.client?.flush()
+    for (const entry of this.#busyEntries) entry.client?.flush()
   }
 
   /** Undoes {@link retain} for the clients that expect no completion. */
   #releaseIdleClients(): void {
     let needsEventLoop = false
-    for (const route of this.#busyRoutes) {
-      if (route.isWaiting) {
-        needsEventLoop ||= route.keepsAlive
+    for (const entry of this.#busyEntries) {
+      if (entry.isWaiting) {
+        needsEventLoop ||= entry.keepsAlive
         continue
       }
 
-      this.#busyRoutes.delete(route)
-      route.isBusy = false
-      if (route.client?.isCollectable) route.client = null
+      this.#busyEntries.delete(entry)
+      entry.isBusy = false
+      if (entry.client?.isCollectable) entry.client = null
     }
 
     if (this.#holdsEventLoop && !needsEventLoop) {
