@@ -59,8 +59,8 @@ pub enum RequestKind {
     /// Reads who holds a key, for the `inspect()` call in the slot.
     Inspect,
     /// Acquires a key that expires at once, to find out whether the node accepts writes. The request belongs to no
-    /// slot. The probes of all key prefixes are sent together, as a round.
-    WriteProbe { ends_round: bool },
+    /// slot. The probes of all key prefixes are sent together, as a set.
+    WriteProbe { ends_set: bool },
     /// Leaves the [`GrantMark`] of this client. The request belongs to no slot.
     Mark { client: ClientId },
     /// Reports this process's membership and reads the membership records. The request belongs to no slot.

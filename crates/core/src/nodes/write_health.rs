@@ -14,11 +14,11 @@ use crate::error::{NodeError, NodeErrorKind};
 pub(crate) struct WriteHealth {
     refusal: Option<NodeError>,
     probes: Probes,
-    /// The best result so far in the round of probes whose replies are arriving. A round has a probe for each key prefix.
-    round: Option<ProbeResult>,
+    /// The best result so far in the set of probes whose replies are arriving. A set has a probe for each key prefix.
+    best_in_set: Option<ProbeResult>,
 }
 
-/// What a probe, or a whole round of them, has shown.
+/// What a probe, or a whole set of them, has shown.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum ProbeResult {
     /// The ACL denies the probe's key, so it shows nothing about other keys.
@@ -30,7 +30,7 @@ pub(crate) enum ProbeResult {
 }
 
 impl ProbeResult {
-    /// The result with the highest rank stands for the whole round, so one prefix that may work prevents a refusal.
+    /// The result with the highest rank stands for the whole set, so one prefix that may work prevents a refusal.
     fn rank(&self) -> u8 {
         match self {
             Self::Denied => 0,
@@ -41,7 +41,7 @@ impl ProbeResult {
     }
 }
 
-/// What the latest rounds of probes have shown.
+/// What the latest sets of probes have shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Probes {
     /// There has been none, or something was granted since the last that failed.
@@ -64,14 +64,14 @@ impl WriteHealth {
         self.refusal.is_some() && self.probes != Probes::Denied
     }
 
-    /// How many rounds of probes in a row have failed on the present connection, with no lock granted in between.
+    /// How many sets of probes in a row have failed on the present connection, with no lock granted in between.
     pub(crate) fn failed_probes(&self) -> u32 {
         if let Probes::Failing(count) = self.probes { count } else { 0 }
     }
 
     /// A refusal outlasts its connection, until a lock or a probe shows that it has ended.
     pub(crate) fn on_connected(&mut self) {
-        self.round = None;
+        self.best_in_set = None;
         if let Probes::Failing(count) = &mut self.probes {
             *count = 0;
         }
@@ -94,11 +94,11 @@ impl WriteHealth {
     }
 
     pub(crate) fn on_probe_result(&mut self, result: ProbeResult) {
-        self.round = self.round.take().into_iter().chain([result]).max_by_key(ProbeResult::rank);
+        self.best_in_set = self.best_in_set.take().into_iter().chain([result]).max_by_key(ProbeResult::rank);
     }
 
-    pub(crate) fn on_probe_round_finished(&mut self) {
-        match self.round.take().unwrap_or(ProbeResult::Unknown) {
+    pub(crate) fn on_probe_set_finished(&mut self) {
+        match self.best_in_set.take().unwrap_or(ProbeResult::Unknown) {
             ProbeResult::Unknown => {}
             ProbeResult::Denied => {
                 // A refusal that only probes have shown must not outlive them, because nothing else might end it.

@@ -131,8 +131,8 @@ impl RedlockContext {
     }
 
     /// A request that acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
-    pub(crate) fn build_write_probe(&self, node: usize, key_prefix: &str, ends_round: bool) -> Request {
-        let kind = RequestKind::WriteProbe { ends_round };
+    pub(crate) fn build_write_probe(&self, node: usize, key_prefix: &str, ends_set: bool) -> Request {
+        let kind = RequestKind::WriteProbe { ends_set };
         let request_id = RequestId { slot: NO_SLOT.slot, generation: NO_SLOT.generation, kind };
         let keys = Keys::One(format!("{key_prefix}{PROBE_INFIX}write").into());
         // A node does not record a token this far from its clock, so no fence is left behind.
