@@ -313,7 +313,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#sendRelease(lease, this.#native.release)
   }
 
-  /** The engine does so only if its call had `holdForTtl: true`, and releases the lock otherwise. */
+  /** Ends the lease, but leaves its key until the TTL is over. If its call lacked `holdForTtl: true`, this releases it. */
   holdForTtl(lease: NativeLease): Promise<ReleaseOutcome> {
     return this.#sendRelease(lease, this.#native.holdForTtl)
   }

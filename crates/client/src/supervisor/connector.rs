@@ -135,8 +135,8 @@ impl Connector {
 
     /// Sends the engine's write probes on a connection that is not installed, and fails unless one of them is granted.
     ///
-    /// It also passes if the ACL denies all their keys. That is further than the probes of the installed connection get, and
-    /// as far as any can.
+    /// It also passes if the ACL denies the keys of all probes. The server has then at least accepted the login, whereas it
+    /// fails the probes of the installed connection for another reason.
     pub(super) async fn check_writes(
         &self,
         mut opened: Opened<ReadyConnection>,
