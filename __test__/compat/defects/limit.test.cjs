@@ -9,41 +9,50 @@ const assert = require('node:assert/strict')
 const { startProxies, getUrls, useCluster } = require('../../../testbed/cluster')
 const { peers } = require('../../../testbed/peers')
 const { assertDefect, connectIoredis } = require('../../helpers/peers')
-const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
+const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 
+/**
+ * Lets three clients ask at once, and resolves with how many have got in. The requests of each client reach another node
+ * last, so each node gets its first two requests from other clients. `connect` resolves with a function that asks.
+ */
+async function countHolders(t, connect, hasBeenAsked) {
+  const proxies = await Promise.all([0, 1, 2].map(() => startProxies(t, cluster)))
+  const asks = await Promise.all(proxies.map((nodes) => connect(getUrls(nodes))))
+  const delayed = proxies.map((nodes, last) => nodes[last].toServer)
+
+  for (const requests of delayed) requests.hold()
+  let hasEnded = false
+  const asking = Promise.all(asks.map((ask) => ask())).finally(() => (hasEnded = true))
+  await waitFor(() => hasEnded || hasBeenAsked())
+  for (const requests of delayed) requests.pass()
+  return (await asking).filter(Boolean).length
+}
+
 test('redis-semaphore admits three holders to a semaphore with a limit of two', async (t) => {
   const { RedlockSemaphore } = peers.semaphore.api
   const key = uniqueKey()
-  // The requests of each client reach another node last. So each node gets the first two of them from other clients.
-  const delayed = []
-  const calls = [0, 1, 2].map(async (last) => {
-    const nodes = await startProxies(t, cluster)
-    const clients = await connectIoredis(t, getUrls(nodes))
-    nodes[last].toServer.hold()
-    delayed.push(nodes[last].toServer)
-    return new RedlockSemaphore(clients, key, 2, { lockTimeout: 20_000, acquireAttemptsLimit: 1, refreshInterval: 0 })
-  })
-  const semaphores = await Promise.all(calls)
-  const acquiring = Promise.all(semaphores.map((semaphore) => semaphore.tryAcquire()))
-  await waitFor(async () => (await cluster.all('ZCARD', `semaphore:${key}`)).every((count) => count === 2))
-  for (const requests of delayed) requests.pass()
-  const holders = await acquiring
-  assertDefect(t, peers.semaphore, {
-    fails: holders.every(Boolean),
-    seen: `${holders.filter(Boolean).length} of 3 calls got one of two places`,
-  })
+  const options = { lockTimeout: 20_000, acquireAttemptsLimit: 1, refreshInterval: 0 }
+  async function connect(urls) {
+    const semaphore = new RedlockSemaphore(await connectIoredis(t, urls), key, 2, options)
+    return () => semaphore.tryAcquire()
+  }
+  const hasBeenAsked = async () => (await cluster.all('ZCARD', `semaphore:${key}`)).every((count) => count === 2)
+
+  const holders = await countHolders(t, connect, hasBeenAsked)
+  assertDefect(t, peers.semaphore, { fails: holders === 3, seen: `${holders} of 3 calls got one of two places` })
 })
 
-test('quorlock admits only two of three callers to a semaphore with a limit of two', async (t) => {
+test('quorlock admits at most two of the same three callers', async (t) => {
   const key = uniqueKey()
-  const instances = await Promise.all([0, 1, 2].map(() => connectRedlock(t, cluster.urls)))
-  const locks = []
-  for (const redlock of instances) locks.push(await redlock.tryAcquire(key, 20_000, { limit: 2 }))
-  assert.deepEqual(
-    locks.map((lock) => lock !== null),
-    [true, true, false],
-  )
+  async function connect(urls) {
+    const redlock = await connectAllNodes(t, urls)
+    return () => redlock.tryAcquire(key, 20_000, { limit: 2 })
+  }
+  const hasBeenAsked = async () => (await cluster.all('KEYS', `${key}*`)).every((keys) => keys.length > 0)
+
+  const holders = await countHolders(t, connect, hasBeenAsked)
+  assert.ok(holders <= 2, `${holders} of 3 calls got one of two places`)
 })
