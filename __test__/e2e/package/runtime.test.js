@@ -158,11 +158,11 @@ describe('the package in a minified application bundle', () => {
   }
 
   /** Runs the command of the page, with these files. */
-  function esbuild(purpose, entry, outfile) {
+  function esbuild(purpose, entry, outfile, flags = '--minify') {
     const page = fs.readFileSync(path.join(root, 'docs/start/installation.md'), 'utf8').replaceAll('\\\n', '')
     const [, options] = page.match(new RegExp(`# ${purpose}.*\nnpx esbuild \\S+ (.*)`))
     const command = `${requireTool.resolve('esbuild/bin/esbuild')} ${entry} ${options.replace(/--outfile=\S+/, `--outfile=${outfile}`)}`
-    execSync(`${command} --minify`, { cwd: folder, stdio: 'pipe' })
+    execSync(`${command} ${flags}`, { cwd: folder, stdio: 'pipe' })
     return path.basename(outfile)
   }
 
@@ -173,6 +173,15 @@ describe('the package in a minified application bundle', () => {
     t.after(() => fs.rmSync(target, { recursive: true, force: true }))
     return node(target, await bundle(path.join(folder, name), target))
   }
+
+  test("esbuild's banner does not clash with an application that imports createRequire, as NestJS 12 does", async (t) => {
+    write(
+      'nest.mjs',
+      `import { createRequire } from 'node:module'\ncreateRequire(import.meta.url)\n${applications['app.mjs']}`,
+    )
+    const bundle = (entry, target) => esbuild('as an ES module', entry, path.join(target, 'bundle.mjs'), '')
+    assert.equal(await runBundled(t, bundle, 'nest.mjs'), 'true')
+  })
 
   const printNames = `
     const { inspect } = require('node:util')
