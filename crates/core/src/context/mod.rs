@@ -215,6 +215,13 @@ impl EngineContext {
         (0..nodes.len()).filter(|node| self.membership.must_hear_from(now, *node)).filter(is_named).collect()
     }
 
+    /// Whether calls wait for this node because it has long been silent, although a quorum has replied.
+    pub(crate) fn is_holding_up_quorum(&self, node: usize) -> bool {
+        let is_silent = |node: usize| self.membership.must_hear_from(self.now(), node);
+        let has_replied = |node: &usize| self.nodes().is_granting(*node) && !is_silent(*node);
+        is_silent(node) && (0..self.nodes().len()).filter(has_replied).count() >= self.quorum()
+    }
+
     /// Looks for a conflict between this process's membership and the recorded ones, after either may have changed.
     pub(crate) fn check_membership(&mut self) {
         let voters: Vec<_> = self.nodes().voters(self.now()).collect();

@@ -97,3 +97,49 @@ fn a_thawed_process_does_not_record_a_server_that_has_restarted_meanwhile() {
     assert_eq!(fixture.run_until_event(slot, SECOND), ClientEventKind::Granted);
     assert!(!fixture.engine.has_membership_conflict());
 }
+
+mod lagging_node {
+    use super::*;
+    use crate::SlotIndex;
+
+    /// A call arrives after a long idle period. These nodes reply to whatever they get, and node 0 then lags.
+    fn call_after_idle_period(replying: &[usize]) -> (Fixture, SlotIndex) {
+        let mut fixture = Fixture::with_membership();
+        fixture.lock_once();
+        fixture.count_requests_for(120);
+
+        let slot = fixture.acquire(params("k", ms(5000)));
+        replying.iter().for_each(|node| fixture.deliver(*node));
+        fixture.step(EngineInput::Lag { node: 0, is_lagging: true });
+        replying.iter().cycle().take(3 * replying.len()).for_each(|node| fixture.deliver(*node));
+        (fixture, slot)
+    }
+
+    fn is_up(fixture: &Fixture) -> bool {
+        fixture.engine.context.nodes().error(0).is_none()
+    }
+
+    #[test]
+    fn a_call_does_not_wait_for_it_beside_a_quorum_and_it_votes_again_once_it_has_caught_up() {
+        let (mut fixture, slot) = call_after_idle_period(&[1, 2]);
+        assert_eq!(fixture.drain_events().last(), Some(&(slot, ClientEventKind::Granted)));
+        assert!(!is_up(&fixture));
+
+        fixture.deliver(0);
+        fixture.step(EngineInput::Lag { node: 0, is_lagging: false });
+        assert!(is_up(&fixture));
+    }
+
+    #[test]
+    fn it_stays_up_if_the_quorum_may_need_it() {
+        assert!(is_up(&call_after_idle_period(&[1]).0));
+    }
+
+    #[test]
+    fn it_stays_up_if_the_process_has_not_been_idle() {
+        let mut fixture = Fixture::with_membership();
+        fixture.lock_once();
+        fixture.step(EngineInput::Lag { node: 0, is_lagging: true });
+        assert!(is_up(&fixture));
+    }
+}
