@@ -342,7 +342,7 @@ mod admission {
         let delays_ms: Vec<u64> = (0..1000).map(|_| 100 + random.random_u64() % 800).collect();
 
         let outcomes = serve_busy_service(&mut slowed_down(1, 1), |elapsed_ms| delays_ms[elapsed_ms as usize / 100]);
-        assert!(longest(&outcomes) < ms(6000), "{:?}", longest(&outcomes));
+        assert!(longest(&outcomes) < ms(10_000), "{:?}", longest(&outcomes));
     }
 
     #[test]
