@@ -5,8 +5,9 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
+const { awaitInspections } = require('../../dist/engine/stragglers')
 const { getControl } = require('../../dist/runtime/control')
-const { withTimeout } = require('../../testbed/wait')
+const { sleep, withTimeout } = require('../../testbed/wait')
 const { connectRedlock, uniqueKey, waitForWaiters } = require('../helpers/quorlock')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
 const { startSharded } = require('../helpers/topologies')
@@ -57,6 +58,14 @@ describe('nodes that are slow or silent', SIDE_BY_SIDE, () => {
 
     servers[1].pause()
     assert.deepEqual(new Set(await checkHealth(redlock)), new Set([true, false]))
+  })
+
+  test('a health check waits for the slowest partition of the only shard', async () => {
+    const reply = (delayMs) => ({ node: 'shard', result: sleep(delayMs).then(() => ({ node: 'shard' })) })
+    const stats = { quorum: 1, nodes: [{ name: 'shard', state: 'up' }] }
+
+    const inspections = await awaitInspections([reply(0), reply(600)], () => stats)
+    assert.ok(inspections.every(({ error }) => error === undefined))
   })
 
   test('inspectLock waits for a slow node beside a quorum', async (t) => {

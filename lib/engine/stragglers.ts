@@ -24,7 +24,7 @@ export async function awaitInspections(pending: PendingInspection[], getStats: (
   await new Promise<void>((resolve, reject) => {
     const collect = async ({ result }: PendingInspection, index: number) => {
       inspections[index] = await result
-      if (cancelTimer === undefined && hasQuorumReplied(inspections, getStats())) {
+      if (cancelTimer === undefined && hasQuorumReplied(pending, inspections, getStats())) {
         cancelTimer = systemClock.after(STRAGGLER_WAIT_MS, resolve)
       }
     }
@@ -34,9 +34,14 @@ export async function awaitInspections(pending: PendingInspection[], getStats: (
   return pending.map(({ node }, index) => inspections[index] ?? createTimedOutInspection(node))
 }
 
-function hasQuorumReplied(inspections: (Inspection | undefined)[], { nodes, quorum }: Stats): boolean {
-  const hasReplied = (name: string) =>
-    inspections.some((inspection) => inspection?.node === name && getFault(inspection)?.code !== 'TIMEOUT')
+/** A shard has an inspection for each of its partitions, and has only replied once all of them have. */
+function hasQuorumReplied(
+  pending: PendingInspection[],
+  inspections: (Inspection | undefined)[],
+  { nodes, quorum }: Stats,
+): boolean {
+  const isReply = (inspection?: Inspection) => inspection !== undefined && getFault(inspection)?.code !== 'TIMEOUT'
+  const hasReplied = (name: string) => pending.every(({ node }, index) => node !== name || isReply(inspections[index]))
 
   return nodes.filter(({ name, state }) => state === 'up' && hasReplied(name)).length >= quorum
 }
