@@ -44,7 +44,6 @@ export class Route {
   /** Why calls wait at the fallback. Null if they wait at the nodes. */
   readonly outage: QuorumUnavailableError | null
 
-  #hasEnded = false
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
   #arrivalCount = 0
@@ -78,9 +77,6 @@ export class Route {
       const attempt = ask({ ...request, signal }).then(onGrant, onError)
       const waiter = { key: request.key, number: this.#arrivalCount++, withdrawal, attempt, move: () => resolve(null) }
       this.#add(waiter)
-
-      // `ask` may run a user's listener, whose own call can end this route.
-      if (this.#hasEnded) moveTogether([waiter], null)
     })
   }
 
@@ -90,7 +86,6 @@ export class Route {
 
   /** Moves all waiters on, but not before an `earlierMove` is over. Resolves once they have moved. */
   end(earlierMove: Promise<void> | null): Promise<void> {
-    this.#hasEnded = true
     return moveTogether([...this.#waiters], earlierMove)
   }
 
