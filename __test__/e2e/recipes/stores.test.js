@@ -31,12 +31,20 @@ function fromPage(statement) {
 
 const TABLE = 'CREATE TABLE products (id int PRIMARY KEY, stock int NOT NULL, fence bigint NOT NULL DEFAULT 0)'
 
-/** Sells one item as the page advises for a degraded lock. `adapt` translates a statement for another database. */
-async function sellDegraded({ select, change }, id, adapt = (statement) => statement) {
+/** Sells one item as the page advises for a degraded lock. `adapt` translates a statement and its values for MySQL. */
+async function sellDegraded({ select, change }, id, adapt = (...query) => query) {
+  const read = fromPage('SELECT stock FROM products WHERE id = $1 FOR UPDATE;')
+  const write = fromPage('UPDATE products SET stock = $2, fence = fence + 1 WHERE id = $1;')
+
   await change('BEGIN', [])
-  const [{ stock }] = await select(adapt(fromPage('SELECT stock FROM products WHERE id = $1 FOR UPDATE;')), [id])
-  await change(adapt(fromPage('UPDATE products SET stock = $1, fence = fence + 1 WHERE id = $2;')), [stock - 1, id])
+  const [{ stock }] = await select(...adapt(read, [id]))
+  await change(...adapt(write, [id, stock - 1]))
   await change('COMMIT', [])
+}
+
+function toMysql(statement, values) {
+  const positions = statement.match(/(?<=\$)\d/g)
+  return [statement.replaceAll(/\$\d/g, '?'), positions.map((position) => values[position - 1])]
 }
 
 /** `select` resolves with the rows of a statement, and `change` with the number of rows that the client reports. */
@@ -53,7 +61,7 @@ async function createMysqlStore({ select, change }) {
       return rows[0]?.stock ?? null
     },
     write: async (id, token, stock) => (await change(write, [stock, id, token])) === 1,
-    sellDegraded: (id) => sellDegraded({ select, change }, id, (statement) => statement.replaceAll(/\$\d/g, '?')),
+    sellDegraded: (id) => sellDegraded({ select, change }, id, toMysql),
   }
 }
 
