@@ -179,14 +179,18 @@ test('a call that is made at the moment of a recovery does not overtake the wait
   assert.equal(order[0], 'old')
 })
 
-test('a waiter whose TTL is too long for restarted servers keeps its place in the fallback', async (t) => {
-  const { nodes, redlock } = openWithFallback(t, 'local')
+test('a waiter whose TTL is too long for restarted servers keeps its place in the queue of the fallback', async (t) => {
+  const fallback = open(t)
+  const { nodes, redlock } = openWithFallback(t, fallback)
   await restartTwoNodes(nodes)
-  await redlock.acquire('key', 60_000, { wait: 0 })
-  outcome(redlock.acquire('key', 60_000))
+  const lock = await fallback.acquire('key', 60_000)
+  const first = outcome(redlock.acquire('key', 60_000))
   await nodes.advance(7000)
+  await fallback.settled()
 
-  const { aborted } = redlock.stats()
-  await nodes.advance(10_000)
-  assert.equal(redlock.stats().aborted, aborted)
+  const second = outcome(fallback.acquire('key', 60_000))
+  await nodes.advance(1000)
+  await lock.release()
+  await fallback.settled()
+  assert.deepEqual([first.state, second.state], ['resolved', 'pending'])
 })
