@@ -342,7 +342,14 @@ mod admission {
         let delays_ms: Vec<u64> = (0..1000).map(|_| 100 + random.random_u64() % 800).collect();
 
         let outcomes = serve_busy_service(&mut slowed_down(1, 1), |elapsed_ms| delays_ms[elapsed_ms as usize / 100]);
-        assert!(longest(&outcomes) < ms(10_000), "{:?}", longest(&outcomes));
+        assert!(longest(&outcomes) < ms(6000), "{:?}", longest(&outcomes));
+    }
+
+    #[test]
+    fn delays_far_below_the_timeout_build_no_backlog_although_hardly_a_round_is_fast() {
+        let delay_at = |elapsed_ms| if elapsed_ms % 3000 < 50 { 20 } else { 250 };
+        let outcomes = serve_busy_service(&mut slowed_down(1, 1), delay_at);
+        assert!(longest(&outcomes) < ms(2000), "{:?}", longest(&outcomes));
     }
 
     #[test]
