@@ -380,7 +380,7 @@ fn a_receiver_does_not_take_its_own_earlier_round_for_the_loss_of_the_ticket() {
     let slot = fixture.acquire(receiver());
     (0..3).for_each(|node| fixture.drop_replies(node));
 
-    fixture.advance(ms(250));
+    fixture.advance(fixture.engine.context.config().round_timeout(receiver().ttl));
     (0..3).for_each(|node| fixture.fail_requests(node, NodeErrorKind::Oom));
     assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Granted);
 }

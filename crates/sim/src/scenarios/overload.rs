@@ -48,7 +48,7 @@ pub(super) fn send_burst(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
 
     // Each lock costs a server two requests. The calls get twice the time that this takes.
     let start = 4 * SECOND;
-    let service_time = rng.between(MS, 2 * MS);
+    let service_time = rng.between(MS, 8 * MS);
     let call_count = rng.between(400, 700);
     let wait = Duration::from_nanos(4 * call_count * service_time);
     plan.heal_at = start + wait.as_nanos() as Time + SECOND;
