@@ -148,19 +148,21 @@ test('if the replies of the nodes are always too late, a call falls back when it
   await waitForLockFromNodes(redlock)
 })
 
-test('a call does not fall back from a refusing node that has recovered, if a bare quorum reports a holder', async (t) => {
+test('a call does not fall back from refusing nodes that have recovered, if a bare quorum reports a holder', async (t) => {
   const own = await startCluster(t)
-  // With the write probe denied, only a call can find out that the node has recovered.
+  // With the write probe denied, only a call can find out that the nodes have recovered.
   await own.all('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*')
   const redlock = await connectAllNodes(t, own.urls, { fallback: 'local' })
-  const [healthy, full, dead] = own.servers
-  await dead.kill()
-  await full.command('CONFIG', 'SET', 'maxmemory', '1')
+  const [healthy, ...full] = own.servers
+  const setMaxMemory = (bytes) => Promise.all(full.map((server) => server.command('CONFIG', 'SET', 'maxmemory', bytes)))
+  await setMaxMemory('1')
   await waitFor(() => redlock.withLock('lock:first', 20_000, ({ degraded }) => degraded, { wait: 0 }))
-  await waitFor(() => redlock.stats().nodes[1].state === 'refusing')
-  await redlock.withLock('lock:second', 20_000, () => {}, { wait: 600_000 }) // the breaker is open after this
+  await waitFor(() => redlock.stats().nodes.filter(({ state }) => state === 'refusing').length === 2)
+  await redlock.withLock('lock:second', 20_000, () => {}, { wait: 600_000 }) // new calls use the fallback after this
 
-  await full.command('CONFIG', 'SET', 'maxmemory', '0')
-  await lockByHand([healthy, full], 'lock:busy')
+  await setMaxMemory('0')
+  await lockByHand(full, 'lock:busy')
+  healthy.pause()
   await assert.rejects(redlock.withLock('lock:busy', 20_000, assert.fail, { wait: 0 }), LockContendedError)
+  healthy.resume()
 })
