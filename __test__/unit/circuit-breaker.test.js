@@ -28,20 +28,35 @@ function waitOn(route) {
   return outcome(route.wait(REQUEST, waitForWithdrawal))
 }
 
-test('a backlog stays in the fallback while calls go on failing, and returns a second after the last', async (t) => {
+test('a backlog stays in the fallback until the nodes have granted a lock with its TTL or a shorter one', async (t) => {
   const { nodes, breaker } = createBreaker(t)
   await nodes.settled()
-  const waiter = waitOn(breaker.handleFailure(REQUEST, OUTAGE))
+  const waiter = waitOn(breaker.handleFailure(REQUEST, OUTAGE, true))
 
-  for (let i = 0; i < 5; i += 1) {
-    await nodes.advance(900)
-    waitOn(breaker.handleFailure(REQUEST, OUTAGE))
-  }
-  await nodes.advance(999)
+  breaker.handleGrant(REQUEST.ttl + 1)
+  await nodes.advance(60_000)
   assert.equal(waiter.state, 'pending')
 
-  await nodes.advance(1)
+  breaker.handleGrant(REQUEST.ttl)
+  await nodes.advance(500)
   assert.equal(waiter.state, 'resolved')
+})
+
+test('a backlog stays in the fallback while the nodes come and go, but returns after a real outage', async (t) => {
+  const { nodes, breaker } = createBreaker(t)
+  await nodes.failNodes(3)
+  const waiter = waitOn(breaker.handleFailure(REQUEST, OUTAGE, true))
+
+  for (const [outageMs, state] of [
+    [300, 'pending'],
+    [3000, 'resolved'],
+  ]) {
+    await nodes.failNodes(3)
+    await nodes.advance(outageMs)
+    await nodes.failNodes(0)
+    await nodes.advance(1000)
+    assert.equal(waiter.state, state)
+  }
 })
 
 test('a call that fails just before the nodes are known to be down does not shorten the wait of others', async (t) => {
@@ -49,7 +64,7 @@ test('a call that fails just before the nodes are known to be down does not shor
   await nodes.settled()
   const waiter = waitOn(breaker.chooseRoute('other'))
 
-  breaker.handleFailure(REQUEST, OUTAGE)
+  breaker.handleFailure(REQUEST, OUTAGE, false)
   await nodes.failNodes(3)
   await nodes.advance(2999)
   assert.equal(waiter.state, 'pending')

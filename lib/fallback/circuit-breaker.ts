@@ -62,15 +62,12 @@ const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State 
 /** Calls with one TTL that wait in the fallback, although the nodes may serve other calls. */
 interface Detour {
   readonly route: Route
-  /** The calls stay at least until then, which is {@link DETOUR_MS} after the nodes have last failed such a call. */
-  keptUntil: number
+  /**
+   * Whether the nodes have failed the calls for no reason that they show, for example by being too slow. Only a grant for such
+   * a TTL shows that this is over. If the calls returned without one, they would spend their wait at the nodes again.
+   */
+  awaitsGrant: boolean
 }
-
-/**
- * Nodes that are too slow for a TTL show no sign of when that ends, except that calls cease to fail. So the calls that have
- * fallen back return after this long without a failure.
- */
-const DETOUR_MS = 1000
 
 export class CircuitBreaker {
   readonly #primary: LockSource
@@ -131,25 +128,30 @@ export class CircuitBreaker {
     if (next !== this.#state) this.#enter(next)
   }
 
-  /** Without a quorum, the lock has only been handed over within this process, which says nothing about the nodes. */
-  handleGrant(): void {
-    if (this.#state !== 'closed' && this.#partition.hasQuorum) this.#enter('closed')
+  handleGrant(ttl: number): void {
+    if (this.#state === 'closed' && this.#detours.size === 0) return
+    // Without a quorum, the lock has only been handed over within this process, which says nothing about the nodes.
+    if (!this.#partition.hasQuorum) return
+
+    for (const [detourTtl, detour] of this.#detours) detour.awaitsGrant &&= detourTtl < ttl
+    if (this.#state !== 'closed') this.#enter('closed')
   }
 
   /**
-   * A call's wait has ended in an outage. Returns the route on which it falls back.
+   * The nodes have failed a call. Returns the route on which it falls back.
    *
-   * The waiters for other keys stay where they are, and so the breaker never opens here. Unless it knows of the outage too,
-   * the failure may concern only this call, or the engine is just about to notice that the nodes hang.
+   * The waiters for other keys stay where they are, and so the breaker never opens here. A call that `hasWaitLeft` has been
+   * without votes for longer than any blip. Unless the breaker is open by then, the nodes only come and go, as slow ones do.
    */
-  handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError): Route {
+  handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError, hasWaitLeft: boolean): Route {
     this.handleNodeChange()
 
-    if (this.#state === 'failing' || this.#state === 'tripped') this.#trip(key, outage)
-    if (this.#atFallback !== null) return this.#atFallback
+    const isBlip = !hasWaitLeft && (this.#state === 'failing' || this.#state === 'tripped')
+    if (isBlip) this.#trip(key, outage)
+    if (isBlip || this.#state === 'open') return this.#atFallback as Route
 
     const detour = this.#openDetour(ttl, outage)
-    detour.keptUntil = this.#clock.now() + DETOUR_MS
+    detour.awaitsGrant = !this.#partition.isTooYoungFor(ttl)
     return detour.route
   }
 
@@ -194,6 +196,9 @@ export class CircuitBreaker {
   }
 
   #leaveNodes(outage: QuorumUnavailableError): void {
+    // The outage explains the earlier failures too, so all calls return when it ends.
+    for (const detour of this.#detours.values()) detour.awaitsGrant = false
+
     const route = this.#atNodes
     this.#atNodes = new Route(null)
     this.#atFallback ??= new Route(outage)
@@ -216,7 +221,7 @@ export class CircuitBreaker {
   #openDetour(ttl: number, outage: QuorumUnavailableError): Detour {
     let detour = this.#detours.get(ttl)
     if (detour === undefined) {
-      detour = { route: new Route(outage), keptUntil: -Infinity }
+      detour = { route: new Route(outage), awaitsGrant: false }
       this.#detours.set(ttl, detour)
       this.#watchDetour(ttl, detour)
     }
@@ -229,14 +234,13 @@ export class CircuitBreaker {
       this.#endNeedlessDetours()
       if (this.#detours.get(ttl) === detour) this.#watchDetour(ttl, detour)
     }
-    const keptForMs = detour.keptUntil - this.#clock.now()
-    this.#clock.after(keptForMs > 0 ? keptForMs : TIMING.recheckInterval, recheck, { unref: true })
+    this.#clock.after(TIMING.recheckInterval, recheck, { unref: true })
   }
 
   #endNeedlessDetours(): void {
-    for (const [ttl, { route, keptUntil }] of this.#detours) {
-      const mayBeServed = this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl)
-      const canReturn = mayBeServed && this.#clock.now() >= keptUntil && !this.#primary.isDraining
+    for (const [ttl, { route, awaitsGrant }] of this.#detours) {
+      const mayBeServed = !awaitsGrant && this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl)
+      const canReturn = mayBeServed && !this.#primary.isDraining
       if (!canReturn && !route.isEmpty) continue
 
       this.#detours.delete(ttl)

@@ -98,7 +98,7 @@ export class FallbackSource implements LockSource {
         if (outage !== null && route.outage === null) route = breaker.findDetour(request.ttl, outage) ?? route
       } catch (error) {
         if (outage !== null || !isOutage(error)) throw error
-        route = breaker.handleFailure(request, error)
+        route = breaker.handleFailure(request, error, this.#getRemainingMs(deadline) > 0)
       }
     }
   }
@@ -172,7 +172,7 @@ export class FallbackSource implements LockSource {
   async #askPrimary(request: LockRequest, breaker: CircuitBreaker): Promise<Lease> {
     try {
       const lease = await this.#primary.acquire(request)
-      breaker.handleGrant()
+      breaker.handleGrant(request.ttl)
       this.#handleVote()
       return lease
     } catch (error) {
