@@ -35,5 +35,7 @@ export function reportFailure(
   else trace?.failed(error, request.signal)
 
   const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError
-  if ((isRefusal && !isExpected) || error instanceof RedlockClosedError) emitter.reportFailure(error)
+  // A shutdown is the ordinary end of a candidate's wait, and no work is dropped with it.
+  const isCutOff = error instanceof RedlockClosedError && !request.isLeadership
+  if ((isRefusal && !isExpected) || isCutOff) emitter.reportFailure(error)
 }

@@ -68,7 +68,7 @@ export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void
   emitter.observe('failure', (error) =>
     failures.add(error, concernsAllKeys(redlock, error) ? OUTAGE : String(error.key)),
   )
-  emitter.observe('closed', failures.flushAll)
+  emitter.observe('closed', failures.stopThrottling)
 }
 
 /**
@@ -96,8 +96,8 @@ interface SuppressedFailures {
 
 interface FailureLog {
   add(error: LockError, key: ThrottleKey): unknown
-  /** Writes the counts that are not due yet, because the process may not live until then. */
-  flushAll(): void
+  /** Writes the counts that are not due yet, and each later failure at once, because the process may end at any moment. */
+  stopThrottling(): void
 }
 
 /**
@@ -107,6 +107,7 @@ interface FailureLog {
  */
 function createFailureLog(warn: WriteLog): FailureLog {
   const throttled = new Map<ThrottleKey, SuppressedFailures>()
+  let isThrottling = true
 
   // A timer keeps the async context in which it was set, and with it the refused request and its body.
   const runOutsideRequest = AsyncLocalStorage.snapshot()
@@ -134,6 +135,8 @@ function createFailureLog(warn: WriteLog): FailureLog {
 
   return {
     add(error, key) {
+      if (!isThrottling) return write(1, error)
+
       const suppressed = throttled.get(key)
       if (suppressed === undefined) {
         throttle(key)
@@ -144,7 +147,8 @@ function createFailureLog(warn: WriteLog): FailureLog {
       suppressed.lastError = error
       return undefined
     },
-    flushAll() {
+    stopThrottling() {
+      isThrottling = false
       for (const key of throttled.keys()) flush(key)
     },
   }

@@ -206,7 +206,7 @@ test('failed attempts to lock a key are logged at most once in ten seconds, with
   await lock.release()
 })
 
-test('the calls that a shutdown refuses are all in the log by the time that it ends, and so is a later one', async (t) => {
+test('the calls that a shutdown refuses are all in the log by the time that it ends, and so are later ones', async (t) => {
   for (const fallback of [undefined, 'local'] as const) {
     const [logger, nodes] = [new Recorder(), memory()]
     const other = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger: false })] })
@@ -222,10 +222,28 @@ test('the calls that a shutdown refuses are all in the log by the time that it e
     await app.close()
     assert.deepEqual(refused(), ['a call', '13 calls'])
 
-    await call('lock:b')
-    assert.equal(refused().length, 3)
+    await Promise.all([call('lock:a'), call('lock:a')])
+    assert.equal(refused().length, 4)
     await Promise.all([...calls, lock.release()])
   }
+})
+
+test('a shutdown logs nothing for a candidate that was waiting to become the leader', async (t) => {
+  const [logger, nodes] = [new Recorder(), memory()]
+  const other = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger: false })] })
+  const lock = await other.get(RedlockService, { strict: false }).acquire('lock:leader', 60_000)
+
+  const app = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger })] })
+  const redlock = app.get(RedlockService, { strict: false })
+  const election = redlock.runAsLeader('lock:leader', 5000, () => assert.fail())
+  await waitFor(() => redlock.stats().timedOut > 0 && redlock.stats().waiting === 1)
+
+  await Promise.all([app.close(), election])
+  assert.deepEqual(
+    logger.lines.filter((line) => line.includes('got no lock')),
+    [],
+  )
+  await lock.release()
 })
 
 test('a warning about Redis evicting keys goes to the logger, and becomes a process warning only when logging is off', async (t) => {
