@@ -140,13 +140,13 @@ export class CircuitBreaker {
   /**
    * The nodes have failed a call. Returns the route on which it falls back.
    *
-   * The waiters for other keys stay where they are, and so the breaker never opens here. A call that `hasWaitLeft` has been
-   * without votes for longer than any blip. Unless the breaker is open by then, the nodes only come and go, as slow ones do.
+   * The waiters for other keys stay where they are, and so the breaker never opens here. If the call `hasOutlastedBlip`
+   * without any votes and the breaker is still not open, the nodes come and go, as slow ones do.
    */
-  handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError, hasWaitLeft: boolean): Route {
+  handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError, hasOutlastedBlip: boolean): Route {
     this.handleNodeChange()
 
-    const isBlip = !hasWaitLeft && (this.#state === 'failing' || this.#state === 'tripped')
+    const isBlip = !hasOutlastedBlip && (this.#state === 'failing' || this.#state === 'tripped')
     if (isBlip) this.#trip(key, outage)
     if (isBlip || this.#state === 'open') return this.#atFallback as Route
 

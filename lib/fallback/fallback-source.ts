@@ -16,7 +16,7 @@ import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
 import { warnOfSuspiciousKey } from '../lock/suspicious-key'
-import { type LockRequest, parseRequest, type Settings, withWait } from '../options/options'
+import { type LockRequest, parseRequest, type Settings, TIMING, withWait } from '../options/options'
 import { BaseRedlock, type Redlock } from '../redlock'
 import { getAbortReason } from '../runtime/abort-listeners'
 import { getControl } from '../runtime/control'
@@ -77,7 +77,8 @@ export class FallbackSource implements LockSource {
     const canFallBack = ticket === undefined && (limit === 1 || this.#fallbackRedlock !== undefined)
     if (!canFallBack) return this.#askPrimary(request, breaker)
 
-    const deadline = this.#settings.clock.now() + this.#getWait(request)
+    const startedAt = this.#settings.clock.now()
+    const deadline = startedAt + this.#getWait(request)
     let route = breaker.chooseRoute(request.key)
     while (breaker.arrival !== null) {
       await breaker.arrival
@@ -98,7 +99,10 @@ export class FallbackSource implements LockSource {
         if (outage !== null && route.outage === null) route = breaker.findDetour(request.ttl, outage) ?? route
       } catch (error) {
         if (outage !== null || !isOutage(error)) throw error
-        route = breaker.handleFailure(request, error, this.#getRemainingMs(deadline) > 0)
+
+        // A call with wait left may have been failed at once, because the nodes had been away for longer than that wait.
+        const hasWaitedLong = this.#settings.clock.now() - startedAt >= TIMING.fallbackAfter
+        route = breaker.handleFailure(request, error, hasWaitedLong && this.#getRemainingMs(deadline) > 0)
       }
     }
   }

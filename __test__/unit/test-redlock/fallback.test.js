@@ -194,3 +194,15 @@ test('a waiter whose TTL is too long for restarted servers keeps its place in th
   await fallback.settled()
   assert.deepEqual([first.state, second.state], ['resolved', 'pending'])
 })
+
+test('a call whose wait is shorter than the outage so far takes the waiters for its key along', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await nodes.settled()
+  await nodes.failNodes(3)
+  const waiter = outcome(redlock.acquire('key', 5000))
+  await nodes.advance(1200)
+
+  await redlock.withLock('key', 5000, () => {}, { wait: 1000 })
+  await nodes.advance(10)
+  assert.equal(waiter.value?.degraded, true)
+})
