@@ -101,8 +101,8 @@ interface FailureLog {
 }
 
 /**
- * Creates a log for calls which got no lock, in at most one line per key every ten seconds. The first
- * failure is logged at once. Later ones are counted, and summed up with the message of the most recent error, which
+ * Creates a log for calls which got no lock. While it throttles, it writes at most one line per key every ten seconds. The
+ * first failure is logged at once. Later ones are counted, and summed up with the message of the most recent error, which
  * names the holder.
  */
 function createFailureLog(warn: WriteLog): FailureLog {
