@@ -30,7 +30,7 @@ function inMemory({ fallback, ...options } = {}) {
 async function inMemoryWithoutNodes() {
   const model = inMemory({ fallback: 'local' })
   await model.failNodes(3)
-  await model.pass(1000)
+  await model.pass(3000)
   return Object.assign(model, { failNodes: () => {}, isDegraded: true })
 }
 

@@ -33,7 +33,7 @@ test('batch() collects the items of all waiting callers into one batch, whether 
     const { nodes, redlock } = openWithFallback(t, fallback)
     assert.deepEqual(await collectBatches(redlock, nodes), [[false, 1, 2, 3]])
     await nodes.failNodes(3)
-    await nodes.advance(2000)
+    await nodes.advance(3000)
     assert.deepEqual(await collectBatches(redlock, nodes), [[true, 1, 2, 3]])
   }
 })
