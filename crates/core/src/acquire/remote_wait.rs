@@ -67,7 +67,7 @@ struct Entries {
     marks: WaiterMarks,
 }
 
-/// What a node has reported about the call's place in the queue, since the last round or poll.
+/// What a node has reported about the call's place in the queue, since the last round. A poll outdates all but `Head`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Position {
     Unknown,
@@ -337,8 +337,12 @@ impl RemoteWait {
     /// Begins a poll of the queues, because the key may be free although no notification has come. The caller enqueues
     /// the call again afterwards. The head learns from that reply that the key is free, and any other waiter has the
     /// nodes notify the head.
+    ///
+    /// The head counts as the head until the reply says otherwise. A slow node's reply is nearly always on its way, so the
+    /// head would otherwise miss the rounds that only it runs.
     pub(super) fn begin_poll(&mut self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
-        if core::mem::replace(&mut self.position, Position::Unknown) != Position::Head {
+        if !self.is_head() {
+            self.position = Position::Unknown;
             self.notify_heads(context, params, handle, None);
         }
     }

@@ -324,16 +324,21 @@ impl Acquisition {
     }
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
+    ///
+    /// A call that only follows its queue to another node keeps its timers, or a queue that keeps moving would put off
+    /// its next round forever.
     pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if !self.is_asleep() {
             return NextAction::Wait(self.timer());
         }
-        if self.enqueue_remote(context) {
-            return self.sleep_and_log(context);
-        }
 
-        let next_poll = self.next_poll(context);
-        self.wake_by(SleepTimer::Poll, next_poll);
+        let was_queued = self.remote.is_queued();
+        if !self.enqueue_remote(context) {
+            let next_poll = self.next_poll(context);
+            self.wake_by(SleepTimer::Poll, next_poll);
+        } else if !was_queued {
+            self.sleep(context);
+        }
         self.log_sleep(context);
         NextAction::Wait(self.timer())
     }

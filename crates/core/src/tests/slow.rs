@@ -164,6 +164,27 @@ mod split_vote {
         }
     }
 
+    /// The key and the RTTs that the process has seen decide where the call waits. If the nodes used to be fast, each one
+    /// that lags looks like a straggler, so the queue keeps moving. Otherwise it may stay on the node with the stale key.
+    #[test]
+    fn a_stale_key_starves_no_call_wherever_its_queue_is() {
+        let mut random = SeededPlatform::new(1);
+        for number in 0..500 {
+            let delays_ms: Vec<_> = (0..3).map(|_| 1 + random.random_u64() % 990).collect();
+            let mut nodes = SlowNodes::new(if number % 2 == 0 { &[1, 1, 1] } else { &delays_ms });
+            let earlier = nodes.fixture.acquire(with_lock("earlier", 60_000));
+            nodes.run_until_event(earlier);
+            nodes.run_for(ms(1000));
+
+            let key = format!("item:{number}");
+            nodes.delays_ms.clone_from(&delays_ms);
+            nodes.fixture.nodes[0].set_forever(&key, OTHER_LOCK);
+            let slot = nodes.fixture.acquire(with_lock(&key, 5000));
+            let (outcome, elapsed_ms) = nodes.run_until_event(slot);
+            assert!(outcome == GRANTED && elapsed_ms < 4000, "{outcome:?} after {elapsed_ms} ms: {key}, {delays_ms:?}");
+        }
+    }
+
     #[test]
     fn a_call_that_has_met_a_holder_since_its_last_split_vote_cuts_its_round_short_again() {
         let (mut nodes, _) = split(&[1, 1, FROZEN], with_lock("k", 5000));
