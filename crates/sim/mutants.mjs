@@ -780,7 +780,7 @@ export const mutantTests = {
   ExpiredCountsAsLost: 'a_late_reply_ends_a_lock_only_if',
   FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
   FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
-  JitterIsOverload: 'delays_that_vary_do_not_keep_the_window_small',
+  JitterIsOverload: 'is_halved_once_they_have_been_slow_for_two_timeouts',
   KeepsKeysOnlyWithSpareNode: 'even_if_the_first_refusal_defeats',
   NearNodeSetsThePace: 'after_a_near_node_has_failed',
   OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',
