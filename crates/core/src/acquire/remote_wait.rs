@@ -338,8 +338,8 @@ impl RemoteWait {
     /// the call again afterwards. The head learns from that reply that the key is free, and any other waiter has the
     /// nodes notify the head.
     ///
-    /// The head counts as the head until the reply says otherwise. A slow node's reply is nearly always on its way, so the
-    /// head would otherwise miss the rounds that only it runs.
+    /// The head stays the head meanwhile. With a slow node, a check is nearly always in flight, so it would otherwise miss
+    /// the rounds that only the head runs.
     pub(super) fn begin_poll(&mut self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
         if !self.is_head() {
             self.position = Position::Unknown;

@@ -325,7 +325,7 @@ impl Acquisition {
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
     ///
-    /// A call that only follows its queue to another node keeps its timers, or a queue that keeps moving would put off
+    /// A call that is queued already keeps its timers. Otherwise a queue that keeps moving from node to node would put off
     /// its next round forever.
     pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if !self.is_asleep() {
