@@ -47,15 +47,9 @@ const TRANSITIONS: Record<State, Record<Condition, State>> = {
   halfOpen: { quorum: 'halfOpen', outage: 'open', connecting: 'undecided', clusterDown: 'undecided' },
 }
 
-/**
- * How long each state lasts, and what follows if the nodes have not changed by then. A state that follows itself only
- * looks at them again, because not every change has an event: a quarantine may end without one, for example. `tripped`
- * keeps the timer of `failing`.
- */
+/** The states that end by themselves, and what follows if the nodes have not changed by then. `tripped` ends with `failing`. */
 const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State }>> = {
-  undecided: { after: 'recheckInterval', next: 'undecided' },
   failing: { after: 'fallbackAfter', next: 'open' },
-  open: { after: 'recheckInterval', next: 'open' },
   halfOpen: { after: 'recoveredAfter', next: 'closed' },
 }
 
@@ -75,7 +69,7 @@ export class CircuitBreaker {
   readonly #clock: Clock
 
   #state: State = 'closed'
-  #cancelTimeout: (() => void) | undefined
+  #cancelTimer: (() => void) | undefined
 
   #atNodes = new Route(null)
   /** Null unless the breaker is tripped or open. */
@@ -165,9 +159,11 @@ export class CircuitBreaker {
       this.#track(this.#atNodes.endFor(key, this.arrival))
   }
 
-  #handleTimeout(stateAfterTimeout: State): void {
+  #handleTimer(endsAt: number, stateAfterTimeout: State, hasEnded: boolean): void {
     const next = this.#findNextState()
-    this.#enter(next === this.#state ? stateAfterTimeout : next)
+    if (next !== this.#state) this.#enter(next)
+    else if (hasEnded) this.#enter(stateAfterTimeout)
+    else if (!this.#primary.isDraining) this.#watchNodes(endsAt, stateAfterTimeout)
   }
 
   #findNextState(): State {
@@ -177,13 +173,16 @@ export class CircuitBreaker {
   }
 
   #enter(state: State): void {
-    this.#cancelTimeout?.()
+    this.#cancelTimer?.()
     // A source that is draining takes no new calls, so the waiters have to stay where they are.
     if (this.#primary.isDraining) return
 
     const wasOpen = this.#state === 'open'
     this.#state = state
-    this.#startTimeout()
+
+    const timeout = TIMEOUTS[state]
+    if (timeout !== undefined) this.#watchNodes(this.#clock.now() + TIMING[timeout.after], timeout.next)
+    else if (state !== 'closed') this.#watchNodes(Number.POSITIVE_INFINITY, state)
 
     if (state !== 'open') this.#leaveFallback()
     else if (!wasOpen) this.#leaveNodes(this.#describeOutage())
@@ -205,17 +204,18 @@ export class CircuitBreaker {
     this.#end(route)
   }
 
-  /** An outage may never end, so the timer must not keep an instance alive that its user has dropped. */
-  #startTimeout(): void {
-    const timeout = TIMEOUTS[this.#state]
-    if (timeout === undefined) return
-
+  /**
+   * Looks at the nodes regularly until the state ends, because not every change has an event: a quarantine may end without
+   * one, for example. An outage may never end, so the timer must not keep an instance alive that its user has dropped.
+   */
+  #watchNodes(endsAt: number, stateAfterTimeout: State): void {
+    const remaining = Math.max(endsAt - this.#clock.now(), 0)
     const reference = new WeakRef<CircuitBreaker>(this)
-    const onTimeout = () => {
+    const onTimer = () => {
       const breaker = reference.deref()
-      if (breaker !== undefined) breaker.#handleTimeout(timeout.next)
+      if (breaker !== undefined) breaker.#handleTimer(endsAt, stateAfterTimeout, remaining <= TIMING.recheckInterval)
     }
-    this.#cancelTimeout = this.#clock.after(TIMING[timeout.after], onTimeout, { unref: true })
+    this.#cancelTimer = this.#clock.after(Math.min(remaining, TIMING.recheckInterval), onTimer, { unref: true })
   }
 
   #openDetour(ttl: number, outage: QuorumUnavailableError): Detour {

@@ -121,6 +121,20 @@ test("the engine's pause after a restart ends well before waiters go to the fall
   }
 })
 
+test('a blip soon after a restart moves no waiter, although the quorum came back without an event', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  const waiter = await waitBehindHolder(t, nodes, redlock, 'busy')
+
+  for (const node of [1, 2]) await nodes.restartNode(node)
+  await nodes.advance(2700)
+  assert.equal(redlock.stats().hasQuorum, true)
+
+  await nodes.failNodes(3)
+  await nodes.advance(1000)
+  await nodes.failNodes(0)
+  assert.equal(waiter.state, 'pending')
+})
+
 test('a try-lock that falls back in a blip does not move the waiters for other keys in the next one', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   const waiter = await waitBehindHolder(t, nodes, redlock, 'busy')
