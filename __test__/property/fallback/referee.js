@@ -23,6 +23,8 @@ class Observed {
   /** Since when the instance has had a quorum, or has lacked one. The other of the two is infinite. */
   quorumSince = 0
   lostSince = Infinity
+  /** Like `lostSince`, but not ended by a quorum that the instance may not have noticed. */
+  seemsLostSince = Infinity
   /** The last moment at which the instance had a reason to use its fallback. */
   outageSeenAt = -Infinity
   /** When a call's wait has first ended in the present loss of the quorum. From then on, new calls may fall back. */
@@ -131,13 +133,18 @@ class Referee {
     const now = this.#world.now()
 
     for (const instance of this.#instances) {
-      const { hasQuorum } = instance.redlock.stats()
-      const hasLostItForLong = this.#age(instance.lostSince) >= SWITCH_MS - LOOK_INTERVAL_MS
+      const { hasQuorum, nodes } = instance.redlock.stats()
+      const hasLostItForLong =
+        instance.lostSince !== Infinity && this.#age(instance.seemsLostSince) >= SWITCH_MS - LOOK_INTERVAL_MS
       if (hasLostItForLong || (!hasQuorum && this.#continuesOutage(instance))) instance.outageSeenAt = now
       if (hasQuorum && instance.lostSince !== Infinity) this.#onQuorumBack(instance)
 
       instance.quorumSince = hasQuorum ? Math.min(instance.quorumSince, now) : Infinity
       instance.lostSince = hasQuorum ? Infinity : Math.min(instance.lostSince, now)
+
+      const mayBeUnnoticed = nodes.some(isQuarantined) && this.#age(instance.quorumSince) <= NOTICE_MS
+      instance.seemsLostSince =
+        hasQuorum && !mayBeUnnoticed ? Infinity : Math.min(instance.seemsLostSince, instance.lostSince)
     }
 
     for (const call of this.#waiters) {
@@ -262,6 +269,7 @@ class Referee {
 
 const getWait = ({ method, options }) => options.wait ?? (method.startsWith('try') ? 0 : DEFAULT_WAIT_MS)
 const isForFreeKey = ({ key }) => typeof key === 'string' && key.includes('free')
+const isQuarantined = ({ state }) => state === 'quarantined'
 const isPlain = ({ key, options }) => typeof key === 'string' && !options.shared && !options.limit
 const haveCommonKey = (one, other) => [one.key].flat().some((key) => [other.key].flat().includes(key))
 
