@@ -5,7 +5,7 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { awaitInspections } = require('../../dist/engine/stragglers')
+const { awaitInspections } = require('../../dist/engine/health-check')
 const { getControl } = require('../../dist/runtime/control')
 const { sleep, withTimeout } = require('../../testbed/wait')
 const { connectRedlock, uniqueKey, waitForWaiters } = require('../helpers/quorlock')

@@ -36,12 +36,12 @@ import {
   toClosedStats,
 } from './decode'
 import { watchExit } from './exit'
+import { awaitInspections, type PendingInspection } from './health-check'
 import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
 import type { RedisSource } from './redis-source'
 import { createPromise } from './resolvers'
 import { Slots } from './slots'
-import { awaitInspections, type PendingInspection } from './stragglers'
 
 /** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff

@@ -9,10 +9,10 @@ import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
 import { Client } from './client'
 import { DEFAULT_CLOSE_TIMEOUT_MS } from './closer'
+import { awaitInspections } from './health-check'
 import { NodeAnnouncer } from './node-reports'
 import type { RedisSource } from './redis-source'
 import { mergeInspections, mergeStats, ShardEvents } from './shards'
-import { awaitInspections } from './stragglers'
 
 export class Router implements RedisSource {
   readonly partitions: Client[] = []

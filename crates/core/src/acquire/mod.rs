@@ -391,8 +391,8 @@ impl Acquisition {
 
         // No event marks the instant at which the engine stops waiting for the slowest nodes, so it needs a timer.
         let EngineContext { connectivity, redlock, .. } = &*context.common;
-        let straggler_deadline = connectivity.straggler_deadline(redlock).filter(|at| context.now() < *at);
-        NextAction::Wait(earliest([Some(deadline), straggler_deadline]))
+        let last_nodes_deadline = connectivity.last_nodes_deadline(redlock).filter(|at| context.now() < *at);
+        NextAction::Wait(earliest([Some(deadline), last_nodes_deadline]))
     }
 
     /// The call's `overall` deadline has passed while it was awaiting connections. If a quorum can vote by now, the

@@ -34,5 +34,5 @@ pub(crate) enum ConnectWait {
     /// A quorum, from attempts of which at least one is a reconnect.
     Reconnect,
     /// The remaining nodes, although a quorum votes already.
-    Stragglers,
+    LastNodes,
 }

@@ -8,7 +8,7 @@ import { systemClock } from '../runtime/clock'
 import type { Inspection, Stats } from '../types'
 
 /** How long the remaining nodes get once a quorum has replied. */
-const STRAGGLER_WAIT_MS = 250
+const WAIT_AFTER_QUORUM_MS = 250
 
 /** The inspection of one node, which has been sent. */
 export interface PendingInspection {
@@ -25,7 +25,7 @@ export async function awaitInspections(pending: PendingInspection[], getStats: (
     const collect = async ({ result }: PendingInspection, index: number) => {
       inspections[index] = await result
       if (cancelTimer === undefined && hasQuorumReplied(pending, inspections, getStats())) {
-        cancelTimer = systemClock.after(STRAGGLER_WAIT_MS, resolve)
+        cancelTimer = systemClock.after(WAIT_AFTER_QUORUM_MS, resolve)
       }
     }
     Promise.all(pending.map(collect)).then(() => resolve(), reject)
@@ -48,6 +48,6 @@ function hasQuorumReplied(
 
 function createTimedOutInspection(node: string): Inspection {
   const inspection: Inspection = { node, isHeld: false, shared: false }
-  setFault(inspection, { code: 'TIMEOUT', message: `no answer within ${STRAGGLER_WAIT_MS} ms after a quorum` })
+  setFault(inspection, { code: 'TIMEOUT', message: `no answer within ${WAIT_AFTER_QUORUM_MS} ms after a quorum` })
   return inspection
 }
