@@ -132,10 +132,16 @@ export class CircuitBreaker {
   }
 
   /**
-   * The nodes have failed a call. Returns the route on which it falls back.
+   * The nodes have failed a call. Returns the route on which it falls back, which depends on why they have:
    *
-   * The waiters for other keys stay where they are, and so the breaker never opens here. If the call `hasOutlastedBlip`
-   * without any votes and the breaker is still not open, the nodes come and go, as slow ones do.
+   * - **An outage has just begun.** Say that Redis stops, and a call's `wait` ends one second later. This may still be a
+   *   blip, so the breaker only trips: the call takes the waiters for its key along, and those for other keys stay.
+   * - **The outage has lasted for three seconds.** The timer has opened the breaker, and the call joins all others.
+   * - **There is no lasting outage.** Say that every reply takes 1.2 s, so that a call has got no vote in 6.5 s, while
+   *   the nodes have gone down and up with each reply. Or they are too young for its TTL. The call takes a detour alone.
+   *
+   * @param hasOutlastedBlip whether the call has tried for three seconds or more, and still has some of its wait left.
+   * This tells the third case from the first if slow nodes happen to be down at this moment
    */
   handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError, hasOutlastedBlip: boolean): Route {
     this.handleNodeChange()

@@ -7,7 +7,9 @@
  *
  * Most codes mean that the node could not vote:
  *
- * - `TIMEOUT`: it did not reply within `nodeTimeout`.
+ * - `TIMEOUT`: it did not reply in time. The limit is `nodeTimeout`, and for a vote at most a quarter of the TTL and
+ *   one second. It is only 250 ms if a new connection to the node gets a reply first, or if the node holds up the first
+ *   call after an idle period. Opening a connection may take `connectTimeout`.
  * - `CONNECT`: there is no connection to it.
  * - `TLS`: no trusted TLS connection could be established.
  * - `AUTH`: authentication failed.

@@ -27,8 +27,11 @@ use crate::redlock::tally::Tally;
 use crate::slab::SlotId;
 use crate::time::{Instant, earliest, is_due};
 
-/// For how long a node must have a key under another id, in addition to a few round trips, before that counts as a real
-/// holder. A process that had only won some votes in a failed round would have released the key by then.
+/// During a membership conflict, for how long a node must have a key under another id, in addition to a few round
+/// trips, before that counts as a second holder.
+///
+/// A rival that has only won some votes in a failed round has usually released the key by then. But one that waits for
+/// a slow node may keep it for a second. The holder then gives up a lock that nobody else has, which is the safe error.
 const FAILED_ROUND_GRACE: Duration = Duration::from_millis(100);
 
 /// Converts a duration to whole milliseconds for JavaScript, saturating at `u32::MAX`.

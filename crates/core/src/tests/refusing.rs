@@ -347,7 +347,7 @@ fn with_several_key_prefixes_a_node_is_refusing_if_it_fails_a_probe_and_no_other
     }
 }
 
-/// The refusal would otherwise seem to last for a second, after which a fallback takes over.
+/// The refusal would otherwise seem to last for a second, which is a third of the time until calls fall back.
 #[test]
 fn a_process_with_a_waiter_notices_the_end_of_a_refusal_within_a_tenth_of_a_second() {
     let mut fixture = Fixture::new(1);
