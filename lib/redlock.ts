@@ -50,7 +50,9 @@ function createNodeControl(redis: RedisSource): NodeControl {
   }
 }
 
-/** What a {@link Redlock} and a {@link FallbackLock} have in common: all calls that lock, and the queries about nodes. */
+/**
+ * What a {@link Redlock} and a {@link FallbackLock} have in common: all calls that lock, and the queries about nodes.
+ */
 export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends BaseLockProvider<Fencing> {
   readonly #parts: RedlockParts
   readonly #settings: Settings

@@ -1,5 +1,5 @@
-// The calls that lock, for every kind of instance. Each method delegates to the file beside this one that implements it,
-// and all of those get their locks from a `LockSource`. A subclass only chooses that source.
+// The calls that lock, for every kind of instance. Each method delegates to the file beside this one that implements
+// it, and all of those get their locks from a `LockSource`. A subclass only chooses that source.
 //
 // A method that returns a promise never throws synchronously.
 //
@@ -76,7 +76,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    *
    * A lock can be lost while `fn` is running, for example during an outage. `lock.signal` then aborts, but nothing can
    * interrupt `fn`, and the call still resolves with its result unless you set `throwIfLost`. The first loss that
-   * reaches neither a listener of `lost` nor a signal that your code has read causes a process warning (`QUORLOCK_LOST`).
+   * reaches neither a listener of `lost` nor a signal that your code has read causes a process warning
+   * (`QUORLOCK_LOST`).
    *
    * Locks are not reentrant: if `fn` awaits another call for the same key, that call fails after its `wait`.
    *

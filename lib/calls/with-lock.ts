@@ -41,8 +41,8 @@ export function withLock<T>(
 
 /**
  * Takes the key for the whole of `ttl`, and resolves with false if somebody else has it. The key is this package's own,
- * so it is not validated, and `maxTtl` does not apply to it. Restarted nodes grant it as soon as they would grant a lock
- * with `guardedTtl`.
+ * so it is not validated, and `maxTtl` does not apply to it. Restarted nodes grant it as soon as they would grant a
+ * lock with `guardedTtl`.
  */
 export async function claim(context: CallContext, key: string, ttl: number, guardedTtl: number): Promise<boolean> {
   const options = { hasOwnWait: false, retry: null, signal: null, renew: false }

@@ -108,8 +108,8 @@ async function readPermit(node: AdminNode, key: string, permit: number, ttl: num
   const remaining = toRemainingMs(ttl)
   if (typeof value === 'string' && value !== '') return { permit, remaining, type: 'string', value }
 
-  // The key has expired in the meantime, or does not hold a string. The ACL user of a service often may not run TYPE, and then
-  // we have to guess.
+  // The key has expired in the meantime, or does not hold a string. The ACL user of a service often may not run TYPE,
+  // and then we have to guess.
   const likelyType = value === '' ? 'none' : 'value of another type'
   return { permit, remaining, type: typeof type === 'string' ? type : likelyType, value: '' }
 }

@@ -313,7 +313,9 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#sendRelease(lease, this.#native.release)
   }
 
-  /** Ends the lease, but leaves its key until the TTL is over. If its call lacked `holdForTtl: true`, this releases it. */
+  /**
+   * Ends the lease, but leaves its key until the TTL is over. If its call lacked `holdForTtl: true`, this releases it.
+   */
   holdForTtl(lease: NativeLease): Promise<ReleaseOutcome> {
     return this.#sendRelease(lease, this.#native.holdForTtl)
   }

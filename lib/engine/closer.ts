@@ -11,12 +11,15 @@ import { RunningLeases } from './running-leases'
 import type { Slots } from './slots'
 
 /**
- * How long `close()` waits for holders by default. Together with {@link LAST_REPLIES_MS}, it is below the 5 s after which
- * Jest and Vitest abort a hook.
+ * How long `close()` waits for holders by default. Together with {@link LAST_REPLIES_MS}, it is below the 5 s after
+ * which Jest and Vitest abort a hook.
  */
 export const DEFAULT_CLOSE_TIMEOUT_MS = 4000
 
-/** How long `close()` still waits for the nodes if the holders have used up their time. The releases are sent in any case. */
+/**
+ * How long `close()` still waits for the nodes if the holders have used up their time. The releases are sent in any
+ * case.
+ */
 const LAST_REPLIES_MS = 500
 
 /** How often `close()` checks whether the slowest nodes have replied. */
@@ -120,8 +123,8 @@ export class Closer {
   }
 
   /**
-   * Whether the call has a ticket for a key that a running callback has transferred. `close()` waits for such a callback,
-   * which must be able to take back a ticket that it could not send.
+   * Whether the call has a ticket for a key that a running callback has transferred. `close()` waits for such a
+   * callback, which must be able to take back a ticket that it could not send.
    */
   #mayDiscardTicket({ key, holdOptions }: LockRequest): boolean {
     if (holdOptions.ticket === undefined || this.#client.isClosed) return false

@@ -18,9 +18,9 @@ const BUFFER_CAPACITY = 1024
 const IDLE_MICROTASKS = 4
 
 /**
- * After this many batches, we let the event loop turn. Otherwise a loop of `await acquire()` and `await release()` could
- * starve timers and sockets: a TestRedlock replies in a microtask, and if Redis replies while a batch is being handled,
- * Node.js wakes us again at once, up to a thousand times.
+ * After this many batches, we let the event loop turn. Otherwise a loop of `await acquire()` and `await release()`
+ * could starve timers and sockets: a TestRedlock replies in a microtask, and if Redis replies while a batch is being
+ * handled, Node.js wakes us again at once, up to a thousand times.
  */
 const MAX_INLINE_COLLECTS = 16
 
@@ -239,7 +239,10 @@ export class CompletionQueue {
     }
   }
 
-  /** Waits for {@link IDLE_MICROTASKS}, in which a client may answer its last completion with a new call, as a loop does. */
+  /**
+   * Waits for {@link IDLE_MICROTASKS}, in which a client may answer its last completion with a new call, as a loop
+   * does.
+   */
   #checkIdle(): void {
     this.#microtasksUntilIdle -= 1
     if (this.#microtasksUntilIdle > 0) {
@@ -251,7 +254,9 @@ export class CompletionQueue {
     this.#flushBusyClients()
   }
 
-  /** A call that follows its client's last completion has no company to wait for, so it is sent before the turn ends. */
+  /**
+   * A call that follows its client's last completion has no company to wait for, so it is sent before the turn ends.
+   */
   #flushBusyClients(): void {
     for (const entry of this.#busyEntries) entry.client?.flush()
   }

@@ -1,5 +1,5 @@
-// If the process or a worker thread exits without `close()`, this hook releases its locks, provided that the nodes reply
-// quickly.
+// If the process or a worker thread exits without `close()`, this hook releases its locks, provided that the nodes
+// reply quickly.
 
 import { TIMING } from '../options/options'
 import { now } from '../runtime/clock'

@@ -90,7 +90,8 @@ export class NativeLease extends Lease implements ResolverOwner {
   }
 
   releaseInStore(): Promise<ReleaseResult> {
-    // The other outcomes come from holdForTtlInStore() and transferInStore(), after which nobody reads this method's result.
+    // The other outcomes come from holdForTtlInStore() and transferInStore(), after which nobody reads this method's
+    // result.
     return (this.#sentRelease ?? this.#client.release(this)) as Promise<ReleaseResult>
   }
 

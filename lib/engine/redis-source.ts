@@ -22,8 +22,8 @@ export interface RedisSource extends LockSource {
   inspect(key: string): Promise<Inspection[]>
 
   /**
-   * Like `inspect`, but for a health check. It has one entry for each node of `stats()`, even for shards that do not have
-   * the key, and waits only briefly for the nodes that a quorum does not need.
+   * Like `inspect`, but for a health check. It has one entry for each node of `stats()`, even for shards that do not
+   * have the key, and waits only briefly for the nodes that a quorum does not need.
    */
   inspectEverywhere(key: string): Promise<Inspection[]>
 

@@ -1,5 +1,5 @@
-// The public types of what an instance reports by itself: the payloads of its events (emitter.ts), and the messages that
-// it publishes on diagnostics channels (diagnostics.ts).
+// The public types of what an instance reports by itself: the payloads of its events (emitter.ts), and the messages
+// that it publishes on diagnostics channels (diagnostics.ts).
 
 import type { QuorumUnavailableError } from '../errors/classes'
 import type { LockKey, LockProvider, LostReason, VoteCode } from '../types'

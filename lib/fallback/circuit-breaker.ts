@@ -1,5 +1,5 @@
-// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. The calls for one key wait
-// in the same place and move together, so they keep their order.
+// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. The calls for one key
+// wait in the same place and move together, so they keep their order.
 //
 // This is a circuit breaker (Nygard, "Release It!"), but it follows the engine's view of the nodes instead of counting
 // failed calls. So it also acts while no call arrives, and for calls that are only waiting for a holder.
@@ -28,15 +28,19 @@ type State =
   | 'tripped'
   /** All calls wait at the fallback. */
   | 'open'
-  /** There is a quorum, but it has granted no lock since the breaker was open. If it is lost, that outage simply goes on. */
+  /**
+   * There is a quorum, but it has granted no lock since the breaker was open. If it is lost, that outage simply goes
+   * on.
+   */
   | 'halfOpen'
 
 /** What the states of the nodes amount to. */
 type Condition = 'quorum' | 'outage' | 'connecting' | 'clusterDown'
 
 /**
- * The next state, by the present one and the condition of the nodes. Only a failed call leads into `tripped`. An open breaker
- * waits for a quorum, because a cluster's server that is back still says for two seconds that the cluster is down.
+ * The next state, by the present one and the condition of the nodes. Only a failed call leads into `tripped`. An open
+ * breaker waits for a quorum, because a cluster's server that is back still says for two seconds that the cluster is
+ * down.
  */
 const TRANSITIONS: Record<State, Record<Condition, State>> = {
   closed: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
@@ -47,7 +51,10 @@ const TRANSITIONS: Record<State, Record<Condition, State>> = {
   halfOpen: { quorum: 'halfOpen', outage: 'open', connecting: 'undecided', clusterDown: 'undecided' },
 }
 
-/** The states that end by themselves, and what follows if the nodes have not changed by then. `tripped` ends with `failing`. */
+/**
+ * The states that end by themselves, and what follows if the nodes have not changed by then. `tripped` ends with
+ * `failing`.
+ */
 const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State }>> = {
   failing: { after: 'fallbackAfter', next: 'open' },
   halfOpen: { after: 'recoveredAfter', next: 'closed' },
@@ -57,8 +64,9 @@ const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State 
 interface Detour {
   readonly route: Route
   /**
-   * Whether the nodes have failed the calls for no reason that they show, for example by being too slow. Only a grant for such
-   * a TTL shows that this is over. If the calls returned without one, they would spend their wait at the nodes again.
+   * Whether the nodes have failed the calls for no reason that they show, for example by being too slow. Only a grant
+   * for such a TTL shows that this is over. If the calls returned without one, they would spend their wait at the nodes
+   * again.
    */
   awaitsGrant: boolean
 }
@@ -74,7 +82,9 @@ export class CircuitBreaker {
   #atNodes = new Route(null)
   /** Null unless the breaker is tripped or open. */
   #atFallback: Route | null = null
-  /** By TTL, the calls that the nodes have failed without an outage, for example because they are too young or too slow. */
+  /**
+   * By TTL, the calls that the nodes have failed without an outage, for example because they are too young or too slow.
+   */
   readonly #detours = new Map<number, Detour>()
   /** Resolves once the waiters that are moving have arrived. Until then, a new call would overtake them. */
   arrival: Promise<void> | null = null
@@ -97,7 +107,9 @@ export class CircuitBreaker {
     return this.#atFallback === null || isAwaited ? this.#atNodes : this.#atFallback
   }
 
-  /** Where a call waits in the fallback while restarted servers are too young for its TTL. Undefined if they are not. */
+  /**
+   * Where a call waits in the fallback while restarted servers are too young for its TTL. Undefined if they are not.
+   */
   findDetour(ttl: number, outage: QuorumUnavailableError): Route | undefined {
     return this.#partition.isTooYoungFor(ttl) ? this.#openDetour(ttl, outage).route : undefined
   }
@@ -134,11 +146,12 @@ export class CircuitBreaker {
   /**
    * The nodes have failed a call. Returns the route on which it falls back, which depends on why they have:
    *
-   * - **An outage has just begun.** Say that Redis stops, and a call's `wait` ends one second later. This may still be a
-   *   blip, so the breaker only trips: the call takes the waiters for its key along, and those for other keys stay.
+   * - **An outage has just begun.** Say that Redis stops, and a call's `wait` ends one second later. This may still be
+   *   a blip, so the breaker only trips: the call takes the waiters for its key along, and those for other keys stay.
    * - **The outage has lasted for three seconds.** The timer has opened the breaker, and the call joins all others.
    * - **There is no lasting outage.** Say that every reply takes 1.2 s, so that a call has got no vote in 6.5 s, while
-   *   the nodes have gone down and up with each reply. Or they are too young for its TTL. The call takes a detour alone.
+   *   the nodes have gone down and up with each reply. Or they are too young for its TTL. The call takes a detour
+   *   alone.
    *
    * @param hasOutlastedBlip whether the call has tried for three seconds or more, and still has some of its wait left.
    * This tells the third case from the first if slow nodes happen to be down at this moment
@@ -211,8 +224,9 @@ export class CircuitBreaker {
   }
 
   /**
-   * Looks at the nodes regularly until the state ends, because not every change has an event: a quarantine may end without
-   * one, for example. An outage may never end, so the timer must not keep an instance alive that its user has dropped.
+   * Looks at the nodes regularly until the state ends, because not every change has an event: a quarantine may end
+   * without one, for example. An outage may never end, so the timer must not keep an instance alive that its user has
+   * dropped.
    */
   #watchNodes(endsAt: number, stateAfterTimeout: State): void {
     const remaining = Math.max(endsAt - this.#clock.now(), 0)

@@ -26,9 +26,9 @@ export type Fallback = 'local' | (BaseLockProvider & { hasFallback?: never })
  * holders**, one on the nodes and one in the fallback, so use it only if something else checks every write. See
  * docs/operations/fallbacks.md.
  *
- * It has all the methods of a {@link Redlock}. A call falls back after three seconds without a quorum, or when its `wait`
- * ends if that is earlier. Later calls then go to the fallback at once, until there is a quorum again. For calls that must
- * never fall back, use the Redlock itself.
+ * It has all the methods of a {@link Redlock}. A call falls back after three seconds without a quorum, or when its
+ * `wait` ends if that is earlier. Later calls then go to the fallback at once, until there is a quorum again. For calls
+ * that must never fall back, use the Redlock itself.
  *
  * A FallbackLock is not `instanceof Redlock`, and it cannot be the first argument of another FallbackLock.
  *
@@ -128,7 +128,9 @@ function validateFallback(fallback: unknown, primaryMaxTtl: number): BaseLockPro
   throw argError(RangeError, 'ERR_OUT_OF_RANGE', 'the fallback', expected, actual)
 }
 
-/** Whether this copy of the package has created the value, so that it has `PARTS`. A mock may inherit from the class. */
+/**
+ * Whether this copy of the package has created the value, so that it has `PARTS`. A mock may inherit from the class.
+ */
 function isOwnInstance<T extends object>(value: unknown, type: abstract new (...args: never) => T): value is T {
   return value instanceof type && getControl(value) !== undefined
 }

@@ -100,7 +100,8 @@ export class FallbackSource implements LockSource {
       } catch (error) {
         if (outage !== null || !isOutage(error)) throw error
 
-        // A call with wait left may have been failed at once, because the nodes had been away for longer than that wait.
+        // A call with wait left may have been failed at once, because the nodes had been away for longer than that
+        // wait.
         const hasWaitedLong = this.#settings.clock.now() - startedAt >= TIMING.fallbackAfter
         route = breaker.handleFailure(request, error, hasWaitedLong && this.#getRemainingMs(deadline) > 0)
       }
@@ -108,8 +109,9 @@ export class FallbackSource implements LockSource {
   }
 
   /**
-   * Tries the nodes although the breaker is open, and falls back as soon as they fail. Nodes that have recovered may report
-   * a holder instead, which does not end their refusal. The call then waits there, a second at a time, while they do so.
+   * Tries the nodes although the breaker is open, and falls back as soon as they fail. Nodes that have recovered may
+   * report a holder instead, which does not end their refusal. The call then waits there, a second at a time, while
+   * they do so.
    */
   async #probePrimary(
     request: LockRequest,
@@ -133,14 +135,15 @@ export class FallbackSource implements LockSource {
   }
 
   /**
-   * Whether the nodes have reported a holder. It takes a quorum of votes, since the process may have refused the call by
-   * itself, behind another probe. `tryWithLock` has already checked that.
+   * Whether the nodes have reported a holder. It takes a quorum of votes, since the process may have refused the call
+   * by itself, behind another probe. `tryWithLock` has already checked that.
    */
   #provesHolder({ method }: LockRequest, { votes }: LockContendedError): boolean {
     return method === 'tryWithLock' || countLiveNodes(votes) >= this.#settings.native.quorum
   }
 
-  // The Redlock and the fallback may have calls of their own, such as elections, so these three go through the instances.
+  // The Redlock and the fallback may have calls of their own, such as elections, so these three go through the
+  // instances.
 
   limitWaits(limitMs: number): void {
     getControl(this.#redlock)?.beginShutdown(limitMs)
@@ -206,8 +209,8 @@ export class FallbackSource implements LockSource {
   }
 
   /**
-   * The request is parsed again, because the fallback has its own retry delays and may have stricter rules. For example,
-   * a sharded one cannot lock keys of different groups together.
+   * The request is parsed again, because the fallback has its own retry delays and may have stricter rules. For
+   * example, a sharded one cannot lock keys of different groups together.
    */
   #toFallbackRequest(request: LockRequest): LockRequest {
     const { key, ttl, renew, signal, holdOptions } = request

@@ -58,7 +58,9 @@ export class Route {
     return this.#waiters.size === 0
   }
 
-  /** Settles as `ask` does, or resolves with null if the call has to move. `ask` must obey the signal of its request. */
+  /**
+   * Settles as `ask` does, or resolves with null if the call has to move. `ask` must obey the signal of its request.
+   */
   wait(request: LockRequest, ask: (request: LockRequest) => Promise<Lease>): Promise<Lease | null> {
     const withdrawal = new Withdrawal()
     const signal = request.signal === null ? withdrawal : new CombinedSignal(request.signal, withdrawal)
@@ -89,7 +91,9 @@ export class Route {
     return moveTogether([...this.#waiters], earlierMove)
   }
 
-  /** Like `end`, but only for the waiters for `key`. If one of them has further keys, the waiters for those move too. */
+  /**
+   * Like `end`, but only for the waiters for `key`. If one of them has further keys, the waiters for those move too.
+   */
   endFor(key: LockKey, earlierMove: Promise<void> | null): Promise<void> {
     const waiters: Waiter[] = []
 
@@ -139,7 +143,9 @@ function removeFromIndex(waitersByKey: Map<string, Set<Waiter>>, waiter: Waiter)
   }
 }
 
-/** A source takes more microtasks to give up some calls than others, so they only move once it has given up all of them. */
+/**
+ * A source takes more microtasks to give up some calls than others, so they only move once it has given up all of them.
+ */
 async function moveTogether(waiters: readonly Waiter[], earlierMove: Promise<void> | null): Promise<void> {
   for (const { withdrawal } of waiters) withdrawal.abort()
 

@@ -28,8 +28,8 @@ export function rejectLazyResult<T>(result: T, name = 'the result of fn'): T {
 }
 
 /**
- * Like {@link rejectLazyResult}, but also refuses a function. Libraries such as ts-rest have a controller's method return
- * its handler, which they call after the release. The callback of `withLock()` has no such second meaning.
+ * Like {@link rejectLazyResult}, but also refuses a function. Libraries such as ts-rest have a controller's method
+ * return its handler, which they call after the release. The callback of `withLock()` has no such second meaning.
  */
 export function rejectLazyMethodResult<T>(result: T, name: string): T {
   if (typeof result !== 'function') return rejectLazyResult(result, name)

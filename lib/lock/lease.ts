@@ -1,6 +1,6 @@
-// The life of one granted lock. A lease tracks whether the lock is held, lost or released, owns the abort signal, queues
-// extensions, reports a loss, and makes sure that the lock is released only once. Everything that depends on where the
-// lock is stored is left to a subclass: engine/native-lease.ts for Redis, and postgres/lease.ts for Postgres.
+// The life of one granted lock. A lease tracks whether the lock is held, lost or released, owns the abort signal,
+// queues extensions, reports a loss, and makes sure that the lock is released only once. Everything that depends on
+// where the lock is stored is left to a subclass: engine/native-lease.ts for Redis, and postgres/lease.ts for Postgres.
 
 import { type LockLostError, rejectWithAsyncStack } from '../errors/classes'
 import {
@@ -30,7 +30,9 @@ import type { LockCallback } from './source'
 /** How a lock ended. `'heldForTtl'` means that it stays taken for the rest of its TTL, because of `holdForTtl`. */
 export type ReleaseOutcome = ReleaseResult | 'heldForTtl' | 'transferred'
 
-/** A transfer that the store has begun. The ticket is only good if the outcome, which never rejects, is `'transferred'`. */
+/**
+ * A transfer that the store has begun. The ticket is only good if the outcome, which never rejects, is `'transferred'`.
+ */
 export interface Transfer {
   readonly ticket: string
   readonly outcome: Promise<ReleaseOutcome>
@@ -46,7 +48,9 @@ export interface LeaseIssuer {
   /** Replaces the default explanations of why a lock was lost, which speak of Redis nodes. */
   readonly lossMessages?: LossMessages
 
-  /** These two enclose the callback of `withLock` and its release, for an issuer whose `close()` waits for callbacks. */
+  /**
+   * These two enclose the callback of `withLock` and its release, for an issuer whose `close()` waits for callbacks.
+   */
   onRunStart?(lease: Lease): void
   onRunEnd?(lease: Lease): void
 }
@@ -466,9 +470,9 @@ export abstract class Lease {
   }
 
   /**
-   * Warns of a loss, unless it has reached a listener of `lost` or a signal that the user has read. `throwIfLost` does not
-   * count, because the callback may hang or throw an error of its own. One warning per process is enough, because it
-   * explains how to see all further losses.
+   * Warns of a loss, unless it has reached a listener of `lost` or a signal that the user has read. `throwIfLost` does
+   * not count, because the callback may hang or throw an error of its own. One warning per process is enough, because
+   * it explains how to see all further losses.
    */
   #warnIfUnobserved(): void {
     if (this.#isObserved || !isFirstWarning('LOST')) return

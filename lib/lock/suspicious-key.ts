@@ -1,5 +1,5 @@
-// Warns of a key that was probably built from the wrong value. It may still be meant, or contain a user's input, so it is
-// never refused.
+// Warns of a key that was probably built from the wrong value. It may still be meant, or contain a user's input, so it
+// is never refused.
 
 import { formatKeys } from '../errors/messages'
 import type { Emitter } from '../events/emitter'

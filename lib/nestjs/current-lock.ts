@@ -8,7 +8,8 @@ import { type EnclosingLock, enclosingLocks } from './shared-state'
 
 /**
  * Returns the innermost lock in the current async context: that of a method with `@WithLock`, `@TryWithLock` or
- * `@DistributedCron`, or that of a callback of {@link RedlockService} or another instance that `RedlockModule` has created.
+ * `@DistributedCron`, or that of a callback of {@link RedlockService} or another instance that `RedlockModule` has
+ * created.
  *
  * The result is undefined elsewhere. Work that outlives its lock still gets that lock, whose signal has aborted, so
  * that `currentLock()?.signal.throwIfAborted()` stops it. It never returns a lock from `acquire()`, or from a direct

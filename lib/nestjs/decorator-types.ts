@@ -9,8 +9,8 @@ import type { Lock, WithLockOptions } from '../types'
 export type AnyArgs = any[]
 
 /**
- * Lets a decorator that checks the type of its target into Nest's `applyDecorators()`, which takes this signature for that
- * of a class decorator. Nobody can call it, since no `this` fits, so every use with `@` is still checked.
+ * Lets a decorator that checks the type of its target into Nest's `applyDecorators()`, which takes this signature for
+ * that of a class decorator. Nobody can call it, since no `this` fits, so every use with `@` is still checked.
  */
 export type Composable = (this: never, target: unknown) => void
 

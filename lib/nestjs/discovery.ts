@@ -67,8 +67,8 @@ export function declare(prototype: object, declaration: Declaration): void {
 }
 
 /**
- * Finds the application for a decorated method of this object, which is the one that has created the object, or else the
- * only one that is running. Returns its container and its Redlock.
+ * Finds the application for a decorated method of this object, which is the one that has created the object, or else
+ * the only one that is running. Returns its container and its Redlock.
  *
  * @param subject names the decorator and its method, with which the message of an error begins
  * @throws {Error} if there is no such Redlock
@@ -195,8 +195,8 @@ export function getPrototype({ instance, metatype }: InstanceWrapper): object | 
 }
 
 /**
- * Throws if a decorator from a copy with another version of the interface needs the Redlock of this name, or has none at
- * all. This copy would otherwise neither check it nor start its election.
+ * Throws if a decorator from a copy with another version of the interface needs the Redlock of this name, or has none
+ * at all. This copy would otherwise neither check it nor start its election.
  */
 export function validateVersions(container: ModulesContainer, name: string): void {
   assertNotInOtherVersion(({ declarations }) => {

@@ -21,7 +21,10 @@ const SLOW_SHUTDOWN_MS = 1000
 
 const containersWithValidJobs = new WeakSet<ModulesContainer>()
 
-/** Throws if Nest would leave out a job, or run it on every process. Without RedlockModule, the first tick has to check that. */
+/**
+ * Throws if Nest would leave out a job, or run it on every process. Without RedlockModule, the first tick has to check
+ * that.
+ */
 export function validateJobs(container: ModulesContainer): void {
   if (containersWithValidJobs.has(container)) return
 
@@ -71,7 +74,10 @@ function findCronMethods(provider: InstanceWrapper, name: string): string[] {
     })
 }
 
-/** The methods with this metadata of the scheduler, including the ticks of our jobs. Like the scheduler, it calls no getter. */
+/**
+ * The methods with this metadata of the scheduler, including the ticks of our jobs. Like the scheduler, it calls no
+ * getter.
+ */
 function listScheduledMethods(provider: InstanceWrapper, metadataKey: string) {
   const prototype = getPrototype(provider)
   if (!prototype) return []

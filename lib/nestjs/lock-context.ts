@@ -20,8 +20,8 @@ export function callWithLockContext<T, Result>(
   callback: LockCallback<T>,
   start: (callback: LockCallback<T>) => Promise<Result>,
 ): Promise<Result> {
-  // A decorator provides the context itself, because its Redlock may be a test's mock. RedlockService must not watch the
-  // same call again.
+  // A decorator provides the context itself, because its Redlock may be a test's mock. RedlockService must not watch
+  // the same call again.
   if (!isValidCallback(callback) || sharedState.contextMark in callback) return start(callback)
 
   return watchForSelfDeadlock(call, (onGranted) => {

@@ -122,8 +122,8 @@ export function validateMethod(
 }
 
 /**
- * A decorator below ours normally runs inside the lock, but one that adds an interceptor only looks as if it did. If that
- * interceptor commits a transaction, the next holder reads the old data.
+ * A decorator below ours normally runs inside the lock, but one that adds an interceptor only looks as if it did. If
+ * that interceptor commits a transaction, the next holder reads the old data.
  */
 function assertNoInterceptor(method: Method, decorator: string, where: string): void {
   const interceptors: object[] = Reflect.getMetadata?.(INTERCEPTORS_METADATA, method) ?? []
@@ -173,8 +173,9 @@ function createWrapper(
 /**
  * Puts a wrapper wherever the method was, so that neither Nest nor a later decorator can tell the two apart.
  *
- * That includes `prototype[property]`, which the compiler would replace only after the last decorator. Some decorators use
- * that rather than the descriptor, for metadata or to register a handler, and must not find a method without the lock.
+ * That includes `prototype[property]`, which the compiler would replace only after the last decorator. Some decorators
+ * use that rather than the descriptor, for metadata or to register a handler, and must not find a method without the
+ * lock.
  */
 function replaceMethod(
   prototype: object,
@@ -200,7 +201,10 @@ function replaceMethod(
   Object.defineProperty(prototype, property, { value })
 }
 
-/** The wrapper gets a copy of the method's own metadata, and inherits whatever the method inherits, as Nest finds that too. */
+/**
+ * The wrapper gets a copy of the method's own metadata, and inherits whatever the method inherits, as Nest finds that
+ * too.
+ */
 function imitate(wrapper: Method, method: Method): Method {
   copyMetadata(method, wrapper)
   return Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method))

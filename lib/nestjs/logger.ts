@@ -96,14 +96,16 @@ interface SuppressedFailures {
 
 interface FailureLog {
   add(error: LockError, key: ThrottleKey): unknown
-  /** Writes the counts that are not due yet, and each later failure at once, because the process may end at any moment. */
+  /**
+   * Writes the counts that are not due yet, and each later failure at once, because the process may end at any moment.
+   */
   stopThrottling(): void
 }
 
 /**
- * Creates a log for calls which got no lock. While it throttles, it writes at most one line per key every ten seconds. The
- * first failure is logged at once. Later ones are counted, and summed up with the message of the most recent error, which
- * names the holder.
+ * Creates a log for calls which got no lock. While it throttles, it writes at most one line per key every ten seconds.
+ * The first failure is logged at once. Later ones are counted, and summed up with the message of the most recent error,
+ * which names the holder.
  */
 function createFailureLog(warn: WriteLog): FailureLog {
   const throttled = new Map<ThrottleKey, SuppressedFailures>()

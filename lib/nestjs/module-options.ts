@@ -50,8 +50,9 @@ export interface ModuleOptions {
   /**
    * The logger that the module writes to, or `false` for no log. The module uses two levels:
    *
-   * - `warn` when a node is down or misconfigured, a lock was lost, calls use the fallback, or calls got no lock. Until the
-   *   instance has closed, such calls cause at most one line in 10 s for each key, or for all keys together in an outage.
+   * - `warn` when a node is down or misconfigured, a lock was lost, calls use the fallback, or calls got no lock. Until
+   *   the instance has closed, such calls cause at most one line in 10 s for each key, or for all keys together in an
+   *   outage.
    * - `log` when a node is up, or calls have stopped using the fallback.
    *
    * @default Nest's `Logger`, with the context `Redlock` or `Redlock:<name>`

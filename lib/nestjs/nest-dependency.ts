@@ -1,6 +1,6 @@
-// Nest provides its own services under their classes. If quorlock has loaded another copy of Nest than the application, it
-// asks for classes that the application does not know, and Nest's error would only advise to import a module. So we inject
-// such services as optional, and report a missing one ourselves.
+// Nest provides its own services under their classes. If quorlock has loaded another copy of Nest than the application,
+// it asks for classes that the application does not know, and Nest's error would only advise to import a module. So we
+// inject such services as optional, and report a missing one ourselves.
 
 import type { OptionalFactoryDependency, Type } from '@nestjs/common'
 

@@ -42,8 +42,8 @@ const DEFAULT_RETRY_AFTER_MS = 1000
 
 /**
  * Responds to requests that got no lock, without revealing keys or node names. `RedlockModule` registers it as a global
- * filter, unless you set `exceptionFilter: false`. Nest tries it last, so a filter that catches everything gets the lock
- * errors first, with their keys and node names, unless you register this one as in the example.
+ * filter, unless you set `exceptionFilter: false`. Nest tries it last, so a filter that catches everything gets the
+ * lock errors first, with their keys and node names, unless you register this one as in the example.
  *
  * - **HTTP,** on Express and Fastify: the status is 409 if others held the lock until the wait ended, and 503 if no
  *   quorum could vote or the application is shutting down. The body has `statusCode`, `error`, `message` and `code`.

@@ -249,9 +249,9 @@ function addExceptionFilter(config: ApplicationConfig): void {
  * Ties one Redlock to the lifecycle of its application. The hooks are listed in the order in which Nest calls them.
  *
  * At start-up, it checks the decorators that use the instance, and starts its candidates. The shutdown begins by giving
- * leaders and running jobs `shutdownTimeout` to end. Calls get their locks for as long as Nest serves requests, but none
- * waits for another holder for longer than that. The Redlock is closed after the last request, and its remaining holders
- * then get that time too.
+ * leaders and running jobs `shutdownTimeout` to end. Calls get their locks for as long as Nest serves requests, but
+ * none waits for another holder for longer than that. The Redlock is closed after the last request, and its remaining
+ * holders then get that time too.
  */
 class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListener, OnApplicationShutdown {
   readonly #name: string

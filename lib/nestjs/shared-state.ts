@@ -36,16 +36,16 @@ interface SharedState extends StateOfAnyVersion {
   readonly applications: WeakMap<ModulesContainer, ApplicationState>
 
   /**
-   * The containers of the running applications, for objects that were created by a factory or with `new` and so have none
-   * injected. An application appears once for each of its Redlocks. The references are weak, because nobody closes an
-   * application that failed to start.
+   * The containers of the running applications, for objects that were created by a factory or with `new` and so have
+   * none injected. An application appears once for each of its Redlocks. The references are weak, because nobody closes
+   * an application that failed to start.
    */
   readonly runningApplications: Set<WeakRef<ModulesContainer>>
 
   /**
-   * The observers of `RedlockMetricsModule` that have been initialised and not yet shut down. An application that failed
-   * to start leaves its observer here, and so does one that a hot reload has not ended yet, so the next application has to
-   * replace it.
+   * The observers of `RedlockMetricsModule` that have been initialised and not yet shut down. An application that
+   * failed to start leaves its observer here, and so does one that a hot reload has not ended yet, so the next
+   * application has to replace it.
    */
   readonly metricsObservers: Set<MetricsObserver>
 }
@@ -95,7 +95,9 @@ interface Registry {
   readonly enclosingLocks: AsyncLocalStorage<readonly EnclosingLock[]>
 }
 
-/** The key of the registry among the globals. Test runners give each file its own, but may let all share one `process`. */
+/**
+ * The key of the registry among the globals. Test runners give each file its own, but may let all share one `process`.
+ */
 const REGISTRY = Symbol.for('quorlock.nestjs')
 
 if (!(REGISTRY in globalThis)) {

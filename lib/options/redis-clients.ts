@@ -1,6 +1,6 @@
 // Lets users give a node as a client of ioredis or node-redis. This file translates the client's settings into our own
-// node options, which nodes.ts then validates. It never uses the client to send anything, because quorlock opens its own
-// connections.
+// node options, which nodes.ts then validates. It never uses the client to send anything, because quorlock opens its
+// own connections.
 //
 // Each library has its own reader, because the same names mean different things in each. A reader arrives where that
 // library would, or throws. Whatever the library would hand to Node.js for TLS is passed on whole, so that tls.ts
@@ -81,7 +81,9 @@ export function assertNoClientPrefix(nodes: unknown): void {
 
 // -- ioredis
 
-/** The options of ioredis and BullMQ that we can ignore. Some are for a cluster, but are often copied to other clients. */
+/**
+ * The options of ioredis and BullMQ that we can ignore. Some are for a cluster, but are often copied to other clients.
+ */
 const IOREDIS_TUNING_OPTIONS = [
   'autoPipeliningIgnoredCommands',
   'autoResendUnfulfilledCommands',
@@ -144,8 +146,8 @@ const IOREDIS_TUNING_OPTIONS = [
 const IOREDIS_URL = /^(\/[^?]*|[^/?]*|rediss?:\/\/[^?]*(\?((db|family)=\d+&?)*)?)$/
 
 /**
- * A plain object always means what our own options mean. So that it can double as BullMQ's `connection`, this allows the
- * options of ioredis that only tune a client, or that ask for what we do anyway, and refuses those that do not.
+ * A plain object always means what our own options mean. So that it can double as BullMQ's `connection`, this allows
+ * the options of ioredis that only tune a client, or that ask for what we do anyway, and refuses those that do not.
  */
 export function fromPlainObject(label: string, node: UnknownObject): TranslatedOptions {
   assertSupported(label, node)

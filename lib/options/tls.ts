@@ -51,7 +51,9 @@ export const SOCKET_TUNING_OPTIONS = [
   'writable',
 ]
 
-/** The options of a TLS server, which often come along in shared settings, and which a client of Node.js ignores too. */
+/**
+ * The options of a TLS server, which often come along in shared settings, and which a client of Node.js ignores too.
+ */
 const SERVER_OPTIONS = [
   'ALPNCallback',
   'SNICallback',

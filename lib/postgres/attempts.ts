@@ -1,6 +1,6 @@
-// Only the call that has the local lock on a key asks Postgres for it (source.ts). If that call is failing, those behind it
-// must not report that the key is busy, since nobody may hold it. So this file remembers how the attempts for each key are
-// going, for as long as some call is waiting for that key or holds it.
+// Only the call that has the local lock on a key asks Postgres for it (source.ts). If that call is failing, those
+// behind it must not report that the key is busy, since nobody may hold it. So this file remembers how the attempts for
+// each key are going, for as long as some call is waiting for that key or holds it.
 
 import { now } from '../runtime/clock'
 
@@ -70,7 +70,10 @@ export class CallAttempts {
     for (const attempts of this.#own.values()) Object.assign(attempts, { failure, unansweredSince: null })
   }
 
-  /** Returns the fault that holds up the calls ahead of this one, or null if they have met none. A held key has no fault. */
+  /**
+   * Returns the fault that holds up the calls ahead of this one, or null if they have met none. A held key has no
+   * fault.
+   */
   findFault(hasWaited: boolean): Error | null {
     const keys = [...this.#own.values()].filter(({ holderCount }) => holderCount === 0)
     const failure = keys.find(({ failure }) => failure !== null)?.failure

@@ -1,5 +1,5 @@
-// `PostgresLockProvider`, which has the calls of every other instance, over a source that locks in Postgres (source.ts).
-// It overrides methods only to declare the options that they take here, and to document how they differ.
+// `PostgresLockProvider`, which has the calls of every other instance, over a source that locks in Postgres
+// (source.ts). It overrides methods only to declare the options that they take here, and to document how they differ.
 
 import { randomUUID } from 'node:crypto'
 import type * as pg from 'pg'

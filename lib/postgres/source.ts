@@ -2,9 +2,9 @@
 //
 // A call acquires its lock in three steps:
 //
-// 1. It takes a *local lock* on the same keys, from an engine with an in-memory node. That makes the calls of this process
-//    go to Postgres one at a time and in order. Otherwise, a thousand buyers of one item would use up the pool, only to
-//    learn that the item is locked.
+// 1. It takes a *local lock* on the same keys, from an engine with an in-memory node. That makes the calls of this
+//    process go to Postgres one at a time and in order. Otherwise, a thousand buyers of one item would use up the pool,
+//    only to learn that the item is locked.
 // 2. It polls Postgres until a transaction holds the advisory locks (transaction.ts).
 // 3. It takes a second in-memory lock, the *TTL lock*, which keeps time because advisory locks never expire.
 //

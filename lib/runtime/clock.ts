@@ -14,7 +14,9 @@ export interface Clock {
   /** Calls `fn` once after `ms` milliseconds, and returns a function that cancels the timer. */
   after(ms: number, fn: () => void, options?: TimerOptions): () => void
 
-  /** Calls `fn` once the work that is ready to run has run. In real time, that is at the end of the event loop's turn. */
+  /**
+   * Calls `fn` once the work that is ready to run has run. In real time, that is at the end of the event loop's turn.
+   */
   defer(fn: () => void): void
 }
 
@@ -24,8 +26,8 @@ export interface TimerOptions {
 }
 
 /**
- * The promise form of `setTimeout`. `node:test` replaces the method on `scheduler` itself, but not on its prototype, and
- * other test runners leave it alone.
+ * The promise form of `setTimeout`. `node:test` replaces the method on `scheduler` itself, but not on its prototype,
+ * and other test runners leave it alone.
  */
 const wait: (ms: number, options?: { signal: AbortSignal; ref: boolean }) => Promise<void> = (
   Object.getPrototypeOf(scheduler).wait ?? scheduler.wait

@@ -1,4 +1,5 @@
-// The interface between copies of this package, as far as it belongs to an instance. nestjs/shared-state.ts has the rest.
+// The interface between copies of this package, as far as it belongs to an instance. nestjs/shared-state.ts has the
+// rest.
 //
 // An application can load several copies: pnpm installs one for each combination of optional peers, and a hot reload
 // loads the package again. A decorator of one copy then meets an instance of another, perhaps from another release. So
@@ -7,8 +8,8 @@
 import type { Inspection } from '../types'
 
 /**
- * The version of {@link Control} and of the NestJS module's `SharedState`. Raise it with every change to either, or to a
- * type that they refer to.
+ * The version of {@link Control} and of the NestJS module's `SharedState`. Raise it with every change to either, or to
+ * a type that they refer to.
  */
 export const INTERFACE_VERSION = 1
 

@@ -5,8 +5,8 @@
 // The checksum tells a damaged ticket from one for another key, and both from one that has been used, which only the
 // nodes can know. Neither check is a signature. What makes a ticket impossible to forge is its secret.
 //
-// Whoever has a ticket can take the lock, so it must not appear in any message. It never reaches the addon either, which
-// gets only an id that is derived from it.
+// Whoever has a ticket can take the lock, so it must not appear in any message. It never reaches the addon either,
+// which gets only an id that is derived from it.
 
 import { createHash, randomBytes } from 'node:crypto'
 import type { TicketConfig } from '../../src/binding/binding'

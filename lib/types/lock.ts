@@ -159,7 +159,9 @@ export interface FencedLock extends Lock {
   readonly fencingToken: number
 }
 
-/** The lock of an instance: a {@link TransferableLock}, and also a {@link FencedLock} if it is known to have fencing. */
+/**
+ * The lock of an instance: a {@link TransferableLock}, and also a {@link FencedLock} if it is known to have fencing.
+ */
 export type LockOf<Fencing extends boolean> = [Fencing] extends [true]
   ? FencedLock & TransferableLock
   : TransferableLock

@@ -163,8 +163,8 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
   fencing?: Fencing | undefined
 
   /**
-   * How to treat a node that has restarted. It may have forgotten locks, so it is quarantined: it does not count towards
-   * a quorum for `maxTtl` plus the clock drift plus 2 s (5 s with `fencing`).
+   * How to treat a node that has restarted. It may have forgotten locks, so it is quarantined: it does not count
+   * towards a quorum for `maxTtl` plus the clock drift plus 2 s (5 s with `fencing`).
    *
    * - `'observed'` quarantines every server that is younger than that, unless the records on the nodes show that it is
    *   new. If too few other nodes are left, quarantined nodes vote, and a lock needs more than a quorum.

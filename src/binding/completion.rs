@@ -1,6 +1,7 @@
 //! Encodes a completion as a record of 32-bit words, which JavaScript reads without any allocation.
 //!
-//! The enums of this file reach `lib/` through the generated `binding.d.ts`, from which the compiler inlines their values.
+//! The enums of this file reach `lib/` through the generated `binding.d.ts`, from which the compiler inlines their
+//! values.
 
 use napi_derive::napi;
 use quorlock_core::{AcquireFailure, ClientEventKind, LossReason, ReleaseResult};

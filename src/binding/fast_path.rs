@@ -36,8 +36,8 @@ pub fn release(client: u32, slot: u32) -> Result<()> {
     Ok(())
 }
 
-/// Like `release`, unless the lock was acquired with the flag `HoldForTtl`. Such a lock is kept until its ttl has passed
-/// since the grant.
+/// Like `release`, unless the lock was acquired with the flag `HoldForTtl`. Such a lock is kept until its ttl has
+/// passed since the grant.
 #[napi]
 pub fn hold_for_ttl(client: u32, slot: u32) -> Result<()> {
     find_client(client)?.send_event(EngineInput::HoldForTtl { slot });

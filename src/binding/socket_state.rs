@@ -3,8 +3,8 @@
 
 use napi_derive::napi;
 
-/// Whether the peer has closed the connection, even if Node.js has not noticed yet. Never blocks. Always false on Windows,
-/// where the sockets of Node.js have no descriptor.
+/// Whether the peer has closed the connection, even if Node.js has not noticed yet. Never blocks. Always false on
+/// Windows, where the sockets of Node.js have no descriptor.
 #[napi]
 pub fn is_peer_closed(descriptor: i32) -> bool {
     descriptor >= 0 && has_hung_up(descriptor)
@@ -23,8 +23,8 @@ fn has_hung_up(descriptor: i32) -> bool {
     #[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd")))]
     const PEER_CLOSED: PollFlags = PollFlags::HUP;
 
-    // SAFETY: the caller has checked that the descriptor is not -1. It is borrowed only during this call, which runs on the
-    // thread that would close it. `poll` does not change the socket.
+    // SAFETY: the caller has checked that the descriptor is not -1. It is borrowed only during this call, which runs on
+    // the thread that would close it. `poll` does not change the socket.
     let socket = unsafe { BorrowedFd::borrow_raw(descriptor) };
     let mut polled = [PollFd::from_borrowed_fd(socket, PEER_CLOSED)];
     poll(&mut polled, Some(&Timespec::default())).is_ok_and(|count| count > 0)

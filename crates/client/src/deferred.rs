@@ -1,15 +1,15 @@
 //! The events that clients have submitted, but that the engine has not seen yet.
 //!
-//! JavaScript flushes once per turn of its event loop, so that the requests of unrelated callbacks share one wake-up and
-//! one packet for each node. The engine gets the events only then, because it would start their timeouts at once.
+//! JavaScript flushes once per turn of its event loop, so that the requests of unrelated callbacks share one wake-up
+//! and one packet for each node. The engine gets the events only then, because it would start their timeouts at once.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorlock_core::{EngineInput, Instant};
 
-/// After this time, the I/O thread flushes in place of the client. Otherwise a callback that blocks the event loop would
-/// keep other processes waiting for a lock whose holder has already released it.
+/// After this time, the I/O thread flushes in place of the client. Otherwise a callback that blocks the event loop
+/// would keep other processes waiting for a lock whose holder has already released it.
 const MAX_DELAY: Duration = Duration::from_millis(10);
 
 #[derive(Default)]

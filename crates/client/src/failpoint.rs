@@ -1,5 +1,5 @@
-//! Failpoints, with which the tests in `__test__/cargo/panics.test.js` trigger a panic at a chosen point. They do nothing in release
-//! builds.
+//! Failpoints, with which the tests in `__test__/cargo/panics.test.js` trigger a panic at a chosen point. They do
+//! nothing in release builds.
 
 use std::sync::{Mutex, PoisonError};
 

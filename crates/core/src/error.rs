@@ -121,8 +121,8 @@ pub enum Symptom {
 pub struct NodeError {
     pub kind: NodeErrorKind,
     pub symptom: Option<Symptom>,
-    /// The port, if this is a failure to connect to a node's configured address on this machine. A Sentinel's address has
-    /// none, and neither has one that was announced, because starting a server there would not help.
+    /// The port, if this is a failure to connect to a node's configured address on this machine. A Sentinel's address
+    /// has none, and neither has one that was announced, because starting a server there would not help.
     pub loopback_port: Option<u16>,
     pub message: Arc<str>,
 }

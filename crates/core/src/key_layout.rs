@@ -1,5 +1,6 @@
 //! The names of the Redis keys and channels that accompany a lock's own key. They are part of the protocol, because
-//! processes that used different names would not exclude each other. `docs/reference/redis-keys.md` describes their values.
+//! processes that used different names would not exclude each other. `docs/reference/redis-keys.md` describes their
+//! values.
 
 // These follow the key of a lock.
 

@@ -113,7 +113,8 @@ pub struct MemoryServer {
     /// The holders of each key that is held in shared mode. They only count while the key itself exists.
     shared_holders: BTreeMap<Arc<str>, SharedHolders>,
     queues: BTreeMap<Arc<str>, RemoteQueue>,
-    /// An index of the locks, fences, queues and tickets by their expiry. Records and marks are checked when they are read.
+    /// An index of the locks, fences, queues and tickets by their expiry. Records and marks are checked when they are
+    /// read.
     expiries: BTreeSet<(u64, KeyKind, Arc<str>)>,
     /// The expiry of each membership key, and its records.
     records: BTreeMap<Arc<str>, (u64, Vec<MembershipRecord>)>,

@@ -26,7 +26,8 @@ pub struct Options {
     pub key_prefix: String,
     /// The part of the key prefix that is in braces. In a cluster, it determines which server stores the locks.
     pub hash_tag: Option<String>,
-    /// Whether the hash tag is one of several that spread the locks over a cluster. The server must then be part of one.
+    /// Whether the hash tag is one of several that spread the locks over a cluster. The server must then be part of
+    /// one.
     pub is_partition: bool,
     /// Translates addresses that Sentinels or a cluster announce, such as `10.0.0.1:6379`, to addresses that this
     /// process can reach.

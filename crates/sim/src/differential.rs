@@ -319,8 +319,8 @@ impl ServerPair {
         Request { tokens, unless_marked, ..plain_request(command, keys) }
     }
 
-    /// Draws the transfer, redemption, return or release of a ticket, and the id of that request. It mostly expects the value
-    /// that the key has.
+    /// Draws the transfer, redemption, return or release of a ticket, and the id of that request. It mostly expects the
+    /// value that the key has.
     fn draw_ticket_command(&self, rng: &mut Rng, key: &str, lock: LockId) -> (Command, LockId) {
         let ticket = LockId::for_ticket(u128::from_be_bytes(*lock.as_bytes()));
         let ttl_ms = rng.between(1, 3000);

@@ -65,11 +65,11 @@ export interface JobDecorator extends Composable {
  * late, and all skip it while the previous run is still going on. All processes need the same schedule and time zone,
  * and clocks within a minute of each other. A run that fails is not repeated before the next tick.
  *
- * The method itself does not change, so its other decorators see only real runs, and your own calls take no lock. During a
- * tick, `currentLock()` returns the job's lock.
+ * The method itself does not change, so its other decorators see only real runs, and your own calls take no lock.
+ * During a tick, `currentLock()` returns the job's lock.
  *
- * The application does not start if two jobs have the same name, if the method also has `@Cron` or `@Interval`, or if the
- * class needs a request-scoped provider.
+ * The application does not start if two jobs have the same name, if the method also has `@Cron` or `@Interval`, or if
+ * the class needs a request-scoped provider.
  *
  * @param cronTime A cron expression, or the date of a single run.
  * @throws {TypeError | RangeError} When the class is declared, if the name or another option of ours is invalid.

@@ -52,9 +52,10 @@ function findLatest(now: Time, nextAfter: NextAfter): Time {
 }
 
 /**
- * When daylight saving time ends, an hour is repeated, and the scheduler may fire in it for a daily job that is not due.
- * Version 4 of `cron` fires a job for 03:00 at the second 02:00 as well, and a process that starts in that hour fires a
- * job for 02:30 again. So a time in that hour counts only if the schedule had it in the first, and went on from there.
+ * When daylight saving time ends, an hour is repeated, and the scheduler may fire in it for a daily job that is not
+ * due. Version 4 of `cron` fires a job for 03:00 at the second 02:00 as well, and a process that starts in that hour
+ * fires a job for 02:30 again. So a time in that hour counts only if the schedule had it in the first, and went on from
+ * there.
  */
 function isEcho(time: Time, nextAfter: NextAfter): boolean {
   const earlierOffset = time.minus({ hours: 2 }).offset

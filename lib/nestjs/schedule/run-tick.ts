@@ -66,7 +66,9 @@ function findCurrentTick(container: ModulesContainer, { decorator, where, name }
   return ticks.sort((a, b) => a.dueAt - b.dueAt).at(-1)
 }
 
-/** The application may have another copy of the scheduler than quorlock has loaded, which fires our jobs all the same. */
+/**
+ * The application may have another copy of the scheduler than quorlock has loaded, which fires our jobs all the same.
+ */
 function isRegistryClass(token: unknown): boolean {
   return typeof token === 'function' && token.name === SchedulerRegistry.name && 'getCronJobs' in token.prototype
 }

@@ -2,8 +2,8 @@
 
 // The API of redlock 4, redlock 5 and their fork @sesamecare-oss/redlock, built on quorlock's public API.
 //
-// redlock 4 exports the class itself, redlock 5 exports it as `default`, and the fork exports it as `Redlock`. This entry
-// does all three, so that no import has to change.
+// redlock 4 exports the class itself, redlock 5 exports it as `default`, and the fork exports it as `Redlock`. This
+// entry does all three, so that no import has to change.
 
 import { ExecutionError, ResourceLockedError } from './errors'
 import { Lock } from './lock'
@@ -44,8 +44,8 @@ declare namespace Redlock {
   export { ExecutionError, ExecutionError as LockError, Lock, Redlock, Redlock as default, ResourceLockedError }
 }
 
-// Node.js finds the named exports of a CommonJS module by scanning it for assignments of exactly this form. Without them,
-// `import { Lock } from 'redlock'` would fail in an ES module.
+// Node.js finds the named exports of a CommonJS module by scanning it for assignments of exactly this form. Without
+// them, `import { Lock } from 'redlock'` would fail in an ES module.
 module.exports = Redlock
 module.exports.default = Redlock
 module.exports.Redlock = ForkedRedlock

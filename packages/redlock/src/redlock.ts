@@ -179,7 +179,9 @@ export class Redlock extends EventEmitter {
     })
   }
 
-  /** Runs `fn` under the lock, with the retries and the errors of redlock. The errors of `fn` pass through unchanged. */
+  /**
+   * Runs `fn` under the lock, with the retries and the errors of redlock. The errors of `fn` pass through unchanged.
+   */
   async #withLock<T>(
     { resources, durationMs, settings, version }: LockRequest,
     options: WithLockOptions,
@@ -200,8 +202,8 @@ export class Redlock extends EventEmitter {
     }
 
     try {
-      // The first attempt asks the servers even if this process holds the lock, because a test may have called FLUSHALL.
-      // It also waits for servers that are restarting, whatever `retryCount` is.
+      // The first attempt asks the servers even if this process holds the lock, because a test may have called
+      // FLUSHALL. It also waits for servers that are restarting, whatever `retryCount` is.
       const result = await quorlock.tryWithLock(key, durationMs, run, options).catch((error: unknown) => {
         if (isAcquired || !(error instanceof QuorumUnavailableError)) throw error
       })

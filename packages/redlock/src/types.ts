@@ -39,7 +39,9 @@ export interface Options {
   automaticExtensionThreshold?: number | undefined
 }
 
-/** The attempts of a call: their number for the calls of redlock 4, and an array of their votes for those of redlock 5. */
+/**
+ * The attempts of a call: their number for the calls of redlock 4, and an array of their votes for those of redlock 5.
+ */
 // biome-ignore lint/suspicious/noExplicitAny: programs for either version use it without narrowing
 export type Attempts = any
 

@@ -1,4 +1,5 @@
-// One class serves programs for redlock 4 and for redlock 5, so each call behaves like the version that it was written for.
+// One class serves programs for redlock 4 and for redlock 5, so each call behaves like the version that it was written
+// for.
 
 import Bluebird from 'bluebird'
 

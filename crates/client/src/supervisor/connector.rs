@@ -27,7 +27,8 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
 /// connect at once, starting over would only make the server repeat its expensive handshakes.
 const TLS_HANDSHAKE_GRACE: Duration = Duration::from_secs(8);
 
-/// The pause before a server is asked once more for what it has withheld. Holders may be waiting to restore their locks.
+/// The pause before a server is asked once more for what it has withheld. Holders may be waiting to restore their
+/// locks.
 const ASK_AGAIN_DELAY: Duration = Duration::from_millis(100);
 
 /// The options and the password for one connection attempt.
@@ -49,7 +50,8 @@ pub(super) struct Connector {
     cached_credentials: Arc<Mutex<Option<(TokioInstant, ConnectParams)>>>,
     /// Locked while the callbacks run, so that concurrent attempts wait for the same result.
     fetching_credentials: Arc<tokio::sync::Mutex<()>>,
-    /// Whether the fixed credentials have been refused, and may have been replaced. See [`Credentials::is_provider_lazy`].
+    /// Whether the fixed credentials have been refused, and may have been replaced. See
+    /// [`Credentials::is_provider_lazy`].
     was_refused: Arc<AtomicBool>,
     /// Whether the node's latest connection has shown a `run_id`.
     expects_run_id: bool,
@@ -135,8 +137,8 @@ impl Connector {
 
     /// Sends the engine's write probes on a connection that is not installed, and fails unless one of them is granted.
     ///
-    /// It also passes if the ACL denies the keys of all probes. The server has then at least accepted the login, whereas it
-    /// fails the probes of the installed connection for another reason.
+    /// It also passes if the ACL denies the keys of all probes. The server has then at least accepted the login,
+    /// whereas it fails the probes of the installed connection for another reason.
     pub(super) async fn check_writes(
         &self,
         mut opened: Opened<ReadyConnection>,
@@ -261,8 +263,9 @@ impl Connector {
         let mut connection = connected.inspect_err(|error| self.on_attempt_failed(error))?;
         lock(&self.cached_credentials).take();
 
-        // The handshake tolerates a refusal of `INFO` or RESP3, because some servers always refuse them. But the connection
-        // then lacks the restart guard or its notifications for as long as it lasts, which one passing error must not cause.
+        // The handshake tolerates a refusal of `INFO` or RESP3, because some servers always refuse them. But the
+        // connection then lacks the restart guard or its notifications for as long as it lasts, which one passing error
+        // must not cause.
         if !self.is_as_expected(&connection) {
             let ask_again = async {
                 sleep(ASK_AGAIN_DELAY).await;

@@ -1,8 +1,9 @@
 //! How an [`Acquisition`] notices an outage while it waits for [admission](crate::queue::admission).
 //!
-//! If nodes are down, rounds are lost at once, so every waiting call soon has a round of its own. But nodes may also be up,
-//! and yet too slow for a lock with a short TTL. Each round then fills its place in a small window until it times out, and
-//! most calls never get one. So they go by the rounds of other calls, and give up when they would have with their own.
+//! If nodes are down, rounds are lost at once, so every waiting call soon has a round of its own. But nodes may also be
+//! up, and yet too slow for a lock with a short TTL. Each round then fills its place in a small window until it times
+//! out, and most calls never get one. So they go by the rounds of other calls, and give up when they would have with
+//! their own.
 
 use core::time::Duration;
 

@@ -1,19 +1,19 @@
 //! Backfilling, which keeps a call for several keys from starving, and from holding up keys that it cannot use yet.
 //!
-//! A cart for a book and a pen may never find both free at the same moment, so it has to keep one while it waits for the
-//! other. But a cart that waits long for the book must not stop the sale of the pen. Some idle time is therefore the price
-//! of fairness, and this module limits it. Batch schedulers face the same choice when a large job waits, and call it
-//! backfilling if small jobs may use the idle processors meanwhile.
+//! A cart for a book and a pen may never find both free at the same moment, so it has to keep one while it waits for
+//! the other. But a cart that waits long for the book must not stop the sale of the pen. Some idle time is therefore
+//! the price of fairness, and this module limits it. Batch schedulers face the same choice when a large job waits, and
+//! call it backfilling if small jobs may use the idle processors meanwhile.
 //!
-//! 1. During its *priority period*, the call keeps what it has reached: its position in all local queues and, on the nodes,
-//!    the keys that sort before the one for which it waits. It waits only for a later key than those it keeps, so calls
-//!    cannot deadlock. The first such period lasts [`FIRST_PERIOD`].
-//! 2. After that, it gives those keys back, and stays only in the queues of the keys that block it. It leaves each of these
-//!    when it reaches the head, and later calls pass it there.
+//! 1. During its *priority period*, the call keeps what it has reached: its position in all local queues and, on the
+//!    nodes, the keys that sort before the one for which it waits. It waits only for a later key than those it keeps,
+//!    so calls cannot deadlock. The first such period lasts [`FIRST_PERIOD`].
+//! 2. After that, it gives those keys back, and stays only in the queues of the keys that block it. It leaves each of
+//!    these when it reaches the head, and later calls pass it there.
 //! 3. Once none of the remaining keys blocks it, it returns to its old position in all queues, for a longer period.
 //!
-//! The periods grow until one outlasts the holders in between, so the call gets its keys if its wait is long enough. Kept
-//! keys only keep rivals out: the call gets its lock from an ordinary round for all its keys.
+//! The periods grow until one outlasts the holders in between, so the call gets its keys if its wait is long enough.
+//! Kept keys only keep rivals out: the call gets its lock from an ordinary round for all its keys.
 
 use core::time::Duration;
 
@@ -28,8 +28,8 @@ use crate::slab::SlotId;
 use crate::time::{Instant, earliest};
 
 const FIRST_PERIOD: Duration = Duration::from_millis(100);
-/// By this factor each priority period is longer than the last. One that is too short costs the call another holder's time,
-/// so the periods have to reach the time of a slow request soon.
+/// By this factor each priority period is longer than the last. One that is too short costs the call another holder's
+/// time, so the periods have to reach the time of a slow request soon.
 const PERIOD_GROWTH: u32 = 4;
 
 /// The state of a waiter for several keys. Its `QueueHandle` knows which queues it has left.
@@ -84,8 +84,8 @@ impl Acquisition {
         (blocking - self.queues.left).iter().chain(blocking.iter()).next()
     }
 
-    /// Chooses the key to wait for after a failed round, and takes the keys before it out of the `lock` that is about to
-    /// be released.
+    /// Chooses the key to wait for after a failed round, and takes the keys before it out of the `lock` that is about
+    /// to be released.
     pub(super) fn keep_earlier_keys(&mut self, context: &mut CallContext<'_>, lock: &mut ReplicatedLock) {
         let awaited_key = self.choose_awaited_key(context.quorum());
         let Some(backfill) = &mut self.variations.backfill else { return };
@@ -107,8 +107,8 @@ impl Acquisition {
         }
     }
 
-    /// Gives the kept keys back if the call turns out to have no claim to one of them: because a vote that arrives after
-    /// the round refuses it, or because another call of this process comes first.
+    /// Gives the kept keys back if the call turns out to have no claim to one of them: because a vote that arrives
+    /// after the round refuses it, or because another call of this process comes first.
     pub(super) fn on_keys_blocked(&mut self, context: &mut EngineContext, blocked: KeyMask) {
         let kept = self.variations.backfill.as_ref().and_then(|backfill| backfill.kept.as_ref());
         if kept.is_some_and(|lock| blocked.iter().any(|key| key < lock.keys.len())) {
@@ -134,8 +134,8 @@ impl Acquisition {
         self.variations.backfill.as_mut()?.kept.take().map(|lock| *lock)
     }
 
-    /// Lets others pass if the call's priority period is over, or begins the next. The waiters that may then be eligible
-    /// are added to `runnable`. Returns when the call is due next, whether for this method or for a tick.
+    /// Lets others pass if the call's priority period is over, or begins the next. The waiters that may then be
+    /// eligible are added to `runnable`. Returns when the call is due next, whether for this method or for a tick.
     pub(crate) fn update_backfill(
         &mut self,
         context: &mut EngineContext,

@@ -37,8 +37,9 @@ impl Acquisition {
         has_found_outage || (!ahead.sleeps_behind_holder() && self.has_waited_in_silence(Some(ahead), context))
     }
 
-    /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least 90 %
-    /// of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder until then.
+    /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least 90
+    /// % of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder
+    /// until then.
     fn has_waited_in_silence(&self, ahead: Option<&Acquisition>, context: &EngineContext) -> bool {
         let age = |since| context.now().saturating_duration_since(since);
         let is_silent = |node: usize| {
@@ -115,8 +116,8 @@ impl Acquisition {
     fn tally_to_report(&self, context: &EngineContext) -> Cow<'_, Tally> {
         match self.failed_tally() {
             Some(tally) => Cow::Borrowed(tally),
-            // If young servers could have voted for a call with a ticket, it would have begun a round. So its error lists
-            // them among the nodes that cannot vote.
+            // If young servers could have voted for a call with a ticket, it would have begun a round. So its error
+            // lists them among the nodes that cannot vote.
             None => Cow::Owned(context.tally_of_errors(&self.keys, self.has_ticket())),
         }
     }

@@ -34,8 +34,8 @@ impl IntentLock {
         !self.locks.is_empty()
     }
 
-    /// Requests the intent lock from `node` for each of the `keys` that has had shared `holders`. The TTL is at most the
-    /// time from the first such request until the call's `deadline`.
+    /// Requests the intent lock from `node` for each of the `keys` that has had shared `holders`. The TTL is at most
+    /// the time from the first such request until the call's `deadline`.
     pub(super) fn acquire_if_shared(
         &mut self,
         context: &mut CallContext<'_>,

@@ -37,9 +37,9 @@
 //!   connections, as [`deadlines`] explains.
 //! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round. While
 //!   one key blocks it, [`backfill`] decides whether it keeps the others or lets later calls have them.
-//! - *[Shared](shared)* calls at the head of a local queue all run their rounds at once. When one of them is refused, it becomes
-//!   the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The [`intent`] lock
-//!   keeps shared holders from starving an exclusive waiter.
+//! - *[Shared](shared)* calls at the head of a local queue all run their rounds at once. When one of them is refused,
+//!   it becomes the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The
+//!   [`intent`] lock keeps shared holders from starving an exclusive waiter.
 //! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
 //! - `tryWithLock` and a call with a [`ticket`] need a verdict, so they retry in [`overtime`] until they have one.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
@@ -517,8 +517,8 @@ impl Acquisition {
         !context.nodes().young_voters().is_empty() && self.choose_rule(context) == RoundRule::Normal
     }
 
-    /// The TTL to request from the nodes. A lock with `holdForTtl` has to last for its whole TTL counted from the grant, so it needs
-    /// a margin for the duration of the round and for clock drift.
+    /// The TTL to request from the nodes. A lock with `holdForTtl` has to last for its whole TTL counted from the
+    /// grant, so it needs a margin for the duration of the round and for clock drift.
     fn key_ttl(&self, context: &EngineContext) -> Duration {
         let AcquireParams { ttl, hold_for_ttl, .. } = self.params;
         if hold_for_ttl { context.config().ttl_from_grant(ttl) + context.config().drift(ttl) } else { ttl }
@@ -569,7 +569,8 @@ impl Acquisition {
         let mut token_quorum = self.round.rule().votes_needed(context.config());
         self.needs_all_nodes |= context.common.membership.needs_all_nodes();
         if self.needs_all_nodes {
-            // Any node may be the only one that remembers a lock, or that a conflicting membership has in common with ours.
+            // Any node may be the only one that remembers a lock, or that a conflicting membership has in common with
+            // ours.
             result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
             token_quorum = self.round.tally().min_grant_count();
         }
@@ -622,7 +623,8 @@ impl Acquisition {
         if self.may_retry(context.common) { self.await_next_round(context) } else { self.end_last_round(context) }
     }
 
-    /// Gives back what a failed round has taken, on the nodes and in this process, and notes whether it has met a rival.
+    /// Gives back what a failed round has taken, on the nodes and in this process, and notes whether it has met a
+    /// rival.
     fn undo_round(&mut self, context: &mut CallContext<'_>) {
         let call = context.call;
         let votes = || failure::report_votes(self.round.tally(), context.now());

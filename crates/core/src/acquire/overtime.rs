@@ -1,7 +1,7 @@
 //! The part of [`Acquisition`]'s state machine for a call that needs a verdict, and retries until it has one.
 //!
-//! A refusal alone does not prove that anybody holds the lock. For example, three processes may each get the vote of one
-//! node, and if `tryWithLock` skipped the work in all three, it would never be done. So such a call only reports
+//! A refusal alone does not prove that anybody holds the lock. For example, three processes may each get the vote of
+//! one node, and if `tryWithLock` skipped the work in all three, it would never be done. So such a call only reports
 //! contention once a quorum names the same holder, and a call with a [`ticket`](super::ticket) once the ticket is gone.
 //!
 //! After any other failure, the call goes into [`Overtime`](crate::Overtime): it leaves all queues, and makes
@@ -120,8 +120,8 @@ impl Acquisition {
         tally.nodes(|vote| vote.holders.is_none()).iter().filter(|node| self.is_witness(context, *node)).collect()
     }
 
-    /// If the nodes that have voted name no holder between them, the call waits for the other witnesses only as long as it
-    /// would for their votes in a [split round](super::split_vote).
+    /// If the nodes that have voted name no holder between them, the call waits for the other witnesses only as long as
+    /// it would for their votes in a [split round](super::split_vote).
     pub(super) fn limit_wait_for_witnesses(&mut self, context: &EngineContext) {
         let Phase::ReadingHolders { since, deadline } = self.phase else { return };
         let Some(tally) = self.failed_tally() else { return };

@@ -295,8 +295,8 @@ impl RemoteWait {
     /// `None` if the entry does not stay.
     ///
     /// The entry of an exclusive holder of a single key stays until the release, so that later waiters see that
-    /// somebody is ahead of them. A lock with `holdForTtl` is only released once its ttl has passed, which may be long after its
-    /// call has ended, so its entry does not stay.
+    /// somebody is ahead of them. A lock with `holdForTtl` is only released once its ttl has passed, which may be long
+    /// after its call has ended, so its entry does not stay.
     pub(super) fn transfer_waiter_id(
         &mut self,
         context: &EngineContext,
@@ -338,8 +338,8 @@ impl RemoteWait {
     /// the call again afterwards. The head learns from that reply that the key is free, and any other waiter has the
     /// nodes notify the head.
     ///
-    /// The head stays the head meanwhile. With a slow node, a check is nearly always in flight, so it would otherwise miss
-    /// the rounds that only the head runs.
+    /// The head stays the head meanwhile. With a slow node, a check is nearly always in flight, so it would otherwise
+    /// miss the rounds that only the head runs.
     pub(super) fn begin_poll(&mut self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
         if !self.is_head() {
             self.position = Position::Unknown;
@@ -395,8 +395,8 @@ impl RemoteWait {
     /// others.
     ///
     /// Another waiter is ahead unless the call has an offer for every key that it waits for and, if it uses all nodes,
-    /// from a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a head
-    /// start. Half the time until an eviction is two round trips, which is enough for a waiter that reacts at all.
+    /// from a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a
+    /// head start. Half the time until an eviction is two round trips, which is enough for a waiter that reacts at all.
     fn record_offer(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
         let offers = self.offer.open();
         offers.resize(offers.len().max(key_index + 1), NodeMask::default());

@@ -52,8 +52,8 @@ impl Acquisition {
             && context.local_queues.has_writer_behind_readers(&self.queues)
     }
 
-    /// Returns whether the call skips the remote queue. A follower that starts without having become the delegate does so
-    /// because the delegate has got the lock, after waiting in the remote queue on its behalf.
+    /// Returns whether the call skips the remote queue. A follower that starts without having become the delegate does
+    /// so because the delegate has got the lock, after waiting in the remote queue on its behalf.
     pub(super) fn stop_following(&mut self, context: &CallContext<'_>) -> bool {
         let was_follower = core::mem::take(&mut self.variations.is_follower);
         let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(context.call, &self.queues);

@@ -1,12 +1,13 @@
 //! How long an [`Acquisition`] waits for the last nodes, if a quorum has voted but does not agree.
 //!
-//! Suppose that two calls have each won one of three nodes, and the third node is frozen. Both rounds could wait for their
-//! timeout, and their grants would block the key all that time, although the two healthy nodes are enough for either call.
-//! So a split round is *cut short* after the [hedge delay](crate::Config::hedge_delay), and the call tries again.
+//! Suppose that two calls have each won one of three nodes, and the third node is frozen. Both rounds could wait for
+//! their timeout, and their grants would block the key all that time, although the two healthy nodes are enough for
+//! either call. So a split round is *cut short* after the [hedge delay](crate::Config::hedge_delay), and the call tries
+//! again.
 //!
-//! But the refusal may also come from a stale key that stays for minutes, and the third node may only be slow. Then nothing
-//! but its vote wins the lock. So a call waits in full in its last attempt, and also once it has been cutting rounds short
-//! for as long as one full round would have taken.
+//! But the refusal may also come from a stale key that stays for minutes, and the third node may only be slow. Then
+//! nothing but its vote wins the lock. So a call waits in full in its last attempt, and also once it has been cutting
+//! rounds short for as long as one full round would have taken.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -63,11 +64,11 @@ impl Acquisition {
         }
     }
 
-    /// Decides, and returns, when to stop waiting for the `awaited` nodes, now that a quorum has replied. The `wait` runs from the
-    /// requests to their timeout. Returns `None` if the call has to wait in full.
+    /// Decides, and returns, when to stop waiting for the `awaited` nodes, now that a quorum has replied. The `wait`
+    /// runs from the requests to their timeout. Returns `None` if the call has to wait in full.
     ///
-    /// The nodes get twice as long as the quorum has taken, so that a call is not cut short merely because all nodes are
-    /// slow. They also get the hedge delay, unless they have used it up on earlier requests.
+    /// The nodes get twice as long as the quorum has taken, so that a call is not cut short merely because all nodes
+    /// are slow. They also get the hedge delay, unless they have used it up on earlier requests.
     pub(super) fn cut_short(
         &mut self,
         context: &EngineContext,

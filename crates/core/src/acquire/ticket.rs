@@ -18,7 +18,8 @@ use crate::redlock::replication::Redemption;
 /// soon as that of a lock does, since the node has probably missed their transfers too.
 const MAX_LASTING_RELEASES: usize = 1024;
 
-/// A call with a ticket never waits for a holder, so it spends its wait in overtime, for as long as the ticket can last.
+/// A call with a ticket never waits for a holder, so it spends its wait in overtime, for as long as the ticket can
+/// last.
 pub(super) fn convert_wait_to_overtime(params: &mut AcquireParams) {
     let Some(ticket) = params.ticket else { return };
 
@@ -39,8 +40,8 @@ impl Acquisition {
         Some(Redemption::new(ticket, needs_extra_votes))
     }
 
-    /// Releases a ticket that has been redeemed for `lease`. A node that has missed the round would otherwise be unable to
-    /// vote on the key for as long as the ticket lasts, and the release log does the same for a promoted replica.
+    /// Releases a ticket that has been redeemed for `lease`. A node that has missed the round would otherwise be unable
+    /// to vote on the key for as long as the ticket lasts, and the release log does the same for a promoted replica.
     pub(super) fn release_ticket(&self, context: &mut EngineContext, lease: &QuorumLease) {
         let Some(mut ticket) = self.params.ticket else { return };
         if context.pending.ticket_release_count() >= MAX_LASTING_RELEASES {

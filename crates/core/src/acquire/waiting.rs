@@ -325,8 +325,8 @@ impl Acquisition {
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
     ///
-    /// A call that is queued already keeps its timers. Otherwise a queue that keeps moving from node to node would put off
-    /// its next round forever.
+    /// A call that is queued already keeps its timers. Otherwise a queue that keeps moving from node to node would put
+    /// off its next round forever.
     pub(crate) fn await_notification(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if !self.is_asleep() {
             return NextAction::Wait(self.timer());
@@ -384,8 +384,8 @@ impl Acquisition {
 
     /// How long a call that a queue has turned away waits for its next round.
     ///
-    /// Before its first round, it knows of neither a holder nor an outage, and neither do the calls behind it. So it only
-    /// lets its process finish yielding, like a call that has no queue to try.
+    /// Before its first round, it knows of neither a holder nor an outage, and neither do the calls behind it. So it
+    /// only lets its process finish yielding, like a call that has no queue to try.
     fn delay_without_queue(&self, context: &EngineContext) -> Duration {
         if self.rounds > 0 {
             return *HEAD_CHECK_INTERVAL.end();

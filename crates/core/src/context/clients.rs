@@ -45,7 +45,8 @@ impl Clients {
         id
     }
 
-    /// Removes a client, and returns its last state. Its id still finds a placeholder, because replies may be in flight.
+    /// Removes a client, and returns its last state. Its id still finds a placeholder, because replies may be in
+    /// flight.
     pub(crate) fn remove(&mut self, id: ClientId, now: Instant) -> ClientState {
         self.free_ids.push(id);
         core::mem::replace(&mut self[id], ClientState::closed(now))

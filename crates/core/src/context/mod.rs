@@ -2,8 +2,8 @@
 //!
 //! There are three contexts, each of which contains the previous one. [`RedlockContext`] has what the algorithm needs:
 //! the configuration, the time, the nodes and the outgoing requests. [`EngineContext`] adds the queues, the membership,
-//! and the parts in this directory: the [`clients`], the [`notifications`], the [`connectivity`] and the [`pending`] work.
-//! [`CallContext`] borrows the engine's context for one step of one call, together with the platform.
+//! and the parts in this directory: the [`clients`], the [`notifications`], the [`connectivity`] and the [`pending`]
+//! work. [`CallContext`] borrows the engine's context for one step of one call, together with the platform.
 
 pub(crate) mod clients;
 pub(crate) mod connectivity;
@@ -119,7 +119,8 @@ impl EngineContext {
         tally
     }
 
-    /// Whether a call may begin its first round, which needs the nodes to have settled and their records to have arrived.
+    /// Whether a call may begin its first round, which needs the nodes to have settled and their records to have
+    /// arrived.
     pub(crate) fn is_ready_for_rounds(&self) -> bool {
         self.connectivity.is_settled(&self.redlock) && !self.membership.is_awaiting_records()
     }
@@ -208,7 +209,8 @@ impl EngineContext {
         }
     }
 
-    /// The nodes whose servers a record would name, but which this process [must hear from](MembershipTracker::must_hear_from).
+    /// The nodes whose servers a record would name, but which this process [must hear
+    /// from](MembershipTracker::must_hear_from).
     fn silent_nodes(&self) -> NodeMask {
         let (nodes, now) = (self.nodes(), self.now());
         let is_named = |node: &usize| nodes.is_reachable(*node) && nodes.run_and_uptime(*node, now).is_some();

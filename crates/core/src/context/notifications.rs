@@ -6,8 +6,8 @@
 //! would then starve, because the others queue and never leave the key free. So a refusal holds only for a while. After
 //! that, it is in doubt until a waiter tries the queue: a success ends it, and another refusal renews it.
 //!
-//! A refusal in doubt still makes the process yield keys to those that poll. If it simply expired, a process that never has
-//! to wait would stop doing so, and would not find out that they still poll.
+//! A refusal in doubt still makes the process yield keys to those that poll. If it simply expired, a process that never
+//! has to wait would stop doing so, and would not find out that they still poll.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -21,8 +21,8 @@ use crate::time::Instant;
 
 /// How long after a refused subscription a connection repeats it, with its next request.
 pub const RESUBSCRIBE_DELAY: Duration = Duration::from_secs(5);
-/// How long a refusal holds. It is longer than [`RESUBSCRIBE_DELAY`], so that the subscription is always repeated before a
-/// waiter enqueues itself again.
+/// How long a refusal holds. It is longer than [`RESUBSCRIBE_DELAY`], so that the subscription is always repeated
+/// before a waiter enqueues itself again.
 const REFUSAL_DURATION: Duration = RESUBSCRIBE_DELAY.saturating_mul(2);
 
 #[derive(Clone, Debug, Hash)]

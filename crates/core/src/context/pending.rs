@@ -5,7 +5,8 @@
 //! 1. Releases, or a waiter that enqueues itself would find the key held by its own failed round.
 //! 2. Notifications, because one may dequeue a waiter that enqueues itself again in the same step.
 //! 3. Enqueues, in the order in which they were asked for.
-//! 4. The removal of entries that those enqueues replace. Any earlier, the node would notify the waiter behind the entry.
+//! 4. The removal of entries that those enqueues replace. Any earlier, the node would notify the waiter behind the
+//!    entry.
 
 use alloc::collections::VecDeque;
 

@@ -48,8 +48,8 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 /// - **Held.** The holder may rely on the lock until the deadline, which renewals and `extend()` move. When the holder
 ///   is done, [`hand_over`](Self::hand_over) makes the lease unaccepted again for the next local waiter, or
 ///   [`into_release`](Self::into_release) or [`into_transfer`](Self::into_transfer) ends it.
-/// - **Held for its ttl.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed over, and the
-///   engine releases it once the ttl has passed.
+/// - **Held for its ttl.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed
+///   over, and the engine releases it once the ttl has passed.
 /// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
 ///   stays in its slot until the holder releases it, because the holder may still be working.
 #[derive(Clone, Debug, Hash)]

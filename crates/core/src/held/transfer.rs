@@ -9,9 +9,9 @@
 //!    round. So a ticket may outlast `maxTtl`, and a node that forgets it causes no second holder.
 //! 2. **That round is an ordinary one with a stricter condition.** A node only votes for it if the key belongs to no
 //!    holder, and a quorum of the voters must have had the ticket.
-//! 3. **A ticket is redeemed at most once.** It is never repaired, a vote uses it up, and any two quorums intersect. Only
-//!    a round that has failed puts the ticket back, and only where the key still has the value that it has swapped in.
-//!    Each node remembers when its copy expires, so no number of such rounds makes a ticket last longer.
+//! 3. **A ticket is redeemed at most once.** It is never repaired, a vote uses it up, and any two quorums intersect.
+//!    Only a round that has failed puts the ticket back, and only where the key still has the value that it has swapped
+//!    in. Each node remembers when its copy expires, so no number of such rounds makes a ticket last longer.
 //! 4. **Nobody holds the key in between.** A swap is only sent after the node has replied to every request that could
 //!    set the key, and only counts if it is confirmed while the lease is valid. A node with the ticket has therefore
 //!    refused everybody else since the sender held the lock, and the receiver needs a quorum of such nodes.

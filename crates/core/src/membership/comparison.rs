@@ -15,8 +15,8 @@ pub(super) enum Compatibility {
     /// Any two quorums intersect.
     Compatible,
     /// A trusted server has either replaced one in the record or runs beside it, and only the second is a conflict. The
-    /// next report of the record's process tells which. With the default `maxTtl`, that report comes before the server's
-    /// quarantine ends.
+    /// next report of the record's process tells which. With the default `maxTtl`, that report comes before the
+    /// server's quarantine ends.
     Unknown,
     /// Two quorums may be disjoint.
     Conflict,

@@ -320,15 +320,15 @@ impl MembershipTracker {
     /// Whether the node has to reply before any record is written, because it has been silent for longer than a sync.
     ///
     /// A record says that its servers were running when it was written. But a process that was frozen or idle may have
-    /// missed a restart, and would make the old and the new run look like two servers, which is a conflict. A single node
-    /// is exempt, since its record can only reach the run that it names.
+    /// missed a restart, and would make the old and the new run look like two servers, which is a conflict. A single
+    /// node is exempt, since its record can only reach the run that it names.
     pub(crate) fn must_hear_from(&self, now: Instant, node: usize) -> bool {
         let is_silent = self.progress[node].last_heard_at.is_some_and(|at| now > at + MISSED_SYNC_AFTER);
         is_silent && self.progress.len() > 1
     }
 
-    /// Makes calls wait until the node has replied. Unless a request is in flight already, returns the key whose records
-    /// the caller must read there.
+    /// Makes calls wait until the node has replied. Unless a request is in flight already, returns the key whose
+    /// records the caller must read there.
     pub(crate) fn await_reply(&mut self, node: usize) -> Option<Keys> {
         let key = self.keys.keys().next()?;
         let progress = &mut self.progress[node];

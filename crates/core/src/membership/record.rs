@@ -44,9 +44,9 @@ impl Membership {
 
 /// A node's record that a membership is in use. All processes with the same membership refresh the same record.
 ///
-/// Its time is in whole seconds of the uptime of the server that stores the record, so it does not depend on the clocks of
-/// the processes. Redis derives its uptime from its own wall clock, however. After a step of that clock, a restart can look
-/// like a change of the nodes until the record has expired, which costs latency but not safety.
+/// Its time is in whole seconds of the uptime of the server that stores the record, so it does not depend on the clocks
+/// of the processes. Redis derives its uptime from its own wall clock, however. After a step of that clock, a restart
+/// can look like a change of the nodes until the record has expired, which costs latency but not safety.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MembershipRecord {
     pub membership: Membership,

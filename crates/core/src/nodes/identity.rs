@@ -33,8 +33,8 @@ pub struct ServerIdentity {
 impl ServerIdentity {
     /// The uptime of a server that reports this many seconds, unless that makes no sense.
     ///
-    /// Redis derives its uptime from the wall clock. It is negative after that clock has been set back, and decades long
-    /// if the machine has booted in 1970. Such a server may have started at any time, including just now.
+    /// Redis derives its uptime from the wall clock. It is negative after that clock has been set back, and decades
+    /// long if the machine has booted in 1970. Such a server may have started at any time, including just now.
     pub fn plausible_uptime(reported_s: i64) -> Option<Duration> {
         const MAX_UPTIME_S: u64 = 25 * 365 * 86_400;
 

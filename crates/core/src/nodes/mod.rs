@@ -6,8 +6,8 @@
 //!
 //! The runtime reports each connection's [`status`], which includes the server's [`identity`]. From these reports, the
 //! [`table`] works out each node's [`role`], using the [`trust`] in each server, and which
-//! [`round_rule`] applies. [`write_health`] tracks whether a node that votes also accepts writes, [`outage`] measures for
-//! how long too few have voted, and a [`mask`] is a set of nodes.
+//! [`round_rule`] applies. [`write_health`] tracks whether a node that votes also accepts writes, [`outage`] measures
+//! for how long too few have voted, and a [`mask`] is a set of nodes.
 
 pub(crate) mod identity;
 mod last_report;

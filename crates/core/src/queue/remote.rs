@@ -16,9 +16,10 @@
 //! evicted before its request arrives. These rules prevent that:
 //!
 //! 1. Every node notifies the head of its own queue when the key is released.
-//! 2. A waiter that was offered the key, but whose round was refused, has been *overtaken*. It then enters the queues of all
-//!    nodes that it can use. Queues are ordered by waiting time, so it is at once ahead of all later waiters there. It
-//!    goes ahead when a quorum of the nodes offers it the key. If fewer do, it gives the waiter ahead a head start.
+//! 2. A waiter that was offered the key, but whose round was refused, has been *overtaken*. It then enters the queues
+//!    of all nodes that it can use. Queues are ordered by waiting time, so it is at once ahead of all later waiters
+//!    there. It goes ahead when a quorum of the nodes offers it the key. If fewer do, it gives the waiter ahead a head
+//!    start.
 //! 3. If such a waiter cannot use every node, it may still be missing from the queue that the others use, so it marks
 //!    its id as *cut off*. A process whose release notifies that waiter enters all queues with its next call, and thus
 //!    meets the waiter, because any two quorums share a node.
@@ -152,9 +153,9 @@ const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 /// The node that has the remote queue for a key, or `None` if no node can vote. All permits of a key share one queue.
 ///
 /// The node is chosen by rendezvous hashing (Thaler and Ravishankar, 1998): of the [hosts](NodeTable::queue_hosts),
-/// the one with the highest hash of its `run_id` and the key wins. Processes therefore agree however they name and order
-/// their nodes, and a node that drops out moves no queues but its own. A server that hides its `run_id` is represented by
-/// its index instead. Slow nodes are skipped, unless there is no other choice.
+/// the one with the highest hash of its `run_id` and the key wins. Processes therefore agree however they name and
+/// order their nodes, and a node that drops out moves no queues but its own. A server that hides its `run_id` is
+/// represented by its index instead. Slow nodes are skipped, unless there is no other choice.
 pub(crate) fn queue_node(nodes: &NodeTable, key: &str) -> Option<usize> {
     let (base, _) = parse_permit_key(key);
     let key_hash = base.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));

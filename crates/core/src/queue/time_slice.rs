@@ -29,9 +29,9 @@ pub(crate) enum RemoteWaiters {
 /// This process's claim on one key, relative to other processes. It is stored in the key's local queue.
 ///
 /// A slice begins when the nodes grant the key and no slice is running. It ends after
-/// [`Config::time_slice`](crate::Config::time_slice), or earlier if a release notifies a remote waiter or a call redeems
-/// a ticket. Its end never takes the lock from a holder, but the holder then releases the lock on the nodes instead of
-/// handing it over.
+/// [`Config::time_slice`](crate::Config::time_slice), or earlier if a release notifies a remote waiter or a call
+/// redeems a ticket. Its end never takes the lock from a holder, but the holder then releases the lock on the nodes
+/// instead of handing it over.
 ///
 /// The next local waiter could still win the key straight back. To prevent that, it enqueues itself behind the other
 /// processes if there are `remote_waiters`. Processes that poll are in no queue, so for them the key is left free
@@ -88,8 +88,8 @@ impl TimeSlice {
         self.end = None;
     }
 
-    /// The key has been released, and the nodes have `notified` these waiters. If there are any, the rest of the slice is
-    /// given up.
+    /// The key has been released, and the nodes have `notified` these waiters. If there are any, the rest of the slice
+    /// is given up.
     pub(crate) fn on_released(&mut self, notified: impl Iterator<Item = WaiterId>) {
         self.remote_waiters = RemoteWaiters::None;
         self.remote_reaction_time = Duration::ZERO;

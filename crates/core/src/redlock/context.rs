@@ -130,7 +130,8 @@ impl RedlockContext {
         self.requests[node].push(probe);
     }
 
-    /// A request that acquires a key of its own for a millisecond, with the same command as this engine's exclusive locks.
+    /// A request that acquires a key of its own for a millisecond, with the same command as this engine's exclusive
+    /// locks.
     pub(crate) fn build_write_probe(&self, node: usize, key_prefix: &str, ends_set: bool) -> Request {
         let kind = RequestKind::WriteProbe { ends_set };
         let request_id = RequestId { slot: NO_SLOT.slot, generation: NO_SLOT.generation, kind };

@@ -15,9 +15,10 @@ use crate::time::Instant;
 /// A granted lock with its deadline.
 ///
 /// A lease starts out *valid*, and stops being valid in one of three ways. It is *lost* if its deadline passes before a
-/// quorum has acknowledged an extension, or if too many nodes lose its keys. It is *held for its ttl* if the holder is done but the
-/// keys must stay until their TTL ends (`holdForTtl`). Or the holder releases it, which consumes the lease through
-/// [`Self::into_lock`]. A lease that is lost or held for its ttl never becomes valid again, whatever replies arrive.
+/// quorum has acknowledged an extension, or if too many nodes lose its keys. It is *held for its ttl* if the holder is
+/// done but the keys must stay until their TTL ends (`holdForTtl`). Or the holder releases it, which consumes the lease
+/// through [`Self::into_lock`]. A lease that is lost or held for its ttl never becomes valid again, whatever replies
+/// arrive.
 ///
 /// The central invariant is that the deadline never exceeds [`ReplicatedLock::quorum_valid_until`], the time until
 /// which a quorum is known to have the keys. Only a lease held for its ttl is exempt, because nobody relies on it.

@@ -10,8 +10,8 @@
 //!
 //! Repeating a release is always safe. A release deletes a key only if the key still has the lock's id, and an id
 //! enters this log only when a node has acknowledged its release. By then nobody relies on the id, because a lock that
-//! is handed over or left to expire is not released, and no id is ever reused. The replies to repeated releases are ignored, so
-//! they cannot be mistaken for a lost lock.
+//! is handed over or left to expire is not released, and no id is ever reused. The replies to repeated releases are
+//! ignored, so they cannot be mistaken for a lost lock.
 
 use alloc::collections::VecDeque;
 use core::time::Duration;

@@ -67,7 +67,8 @@ pub(crate) struct ReplicatedLock {
     /// Unique among all locks, so that a delayed request cannot affect another lock.
     id: LockId,
     pub(crate) keys: Keys,
-    /// Set if the lock's round takes over the key from a ticket. If it is still set at the release, the ticket is put back.
+    /// Set if the lock's round takes over the key from a ticket. If it is still set at the release, the ticket is put
+    /// back.
     pub(crate) redemption: Option<Redemption>,
     /// The key of the [`GrantMark`] for the prefix of these keys.
     mark_key: Arc<str>,
@@ -861,7 +862,8 @@ pub(crate) struct Progress {
     next_send_at: Option<Instant>,
     /// The latest delay before a retry. It is reset to zero when an extension or a repair succeeds in full.
     backoff: Duration,
-    /// While the node refuses every request: from the arrival of the first refusal to the sending of the latest request.
+    /// While the node refuses every request: from the arrival of the first refusal to the sending of the latest
+    /// request.
     refusals: Option<Range<Instant>>,
     /// The node may lack keys or tokens, so it gets a repair instead of a plain extension.
     needs_repair: bool,

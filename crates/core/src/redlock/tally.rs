@@ -280,8 +280,8 @@ impl Tally {
         self.count_votes(|vote| vote.holders.is_some()) >= quorum.min(working_count)
     }
 
-    /// Whether a quorum has reported the same holder for one of the keys. Shared holders do not exclude each other, so they
-    /// count as one.
+    /// Whether a quorum has reported the same holder for one of the keys. Shared holders do not exclude each other, so
+    /// they count as one.
     pub(crate) fn quorum_names_holder(&self, quorum: usize) -> bool {
         let is_same = |one: &str, other: &str| one == other || (is_shared_value(one) && is_shared_value(other));
 

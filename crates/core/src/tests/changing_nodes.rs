@@ -1,7 +1,7 @@
 //! A rolling deployment changes the nodes, so that processes with two lists run side by side.
 //!
-//! These tests try every step with up to five servers, in every situation. They show which rule keeps a key from having two
-//! holders, and docs/operations/maintenance.md gives that rule.
+//! These tests try every step with up to five servers, in every situation. They show which rule keeps a key from having
+//! two holders, and docs/operations/maintenance.md gives that rule.
 
 use std::ops::Range;
 use std::time::Duration;

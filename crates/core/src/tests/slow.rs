@@ -164,8 +164,9 @@ mod split_vote {
         }
     }
 
-    /// The key and the RTTs that the process has seen decide where the call waits. If the nodes used to be fast, each one
-    /// that lags looks like a straggler, so the queue keeps moving. Otherwise it may stay on the node with the stale key.
+    /// The key and the RTTs that the process has seen decide where the call waits. If the nodes used to be fast, each
+    /// one that lags looks like a straggler, so the queue keeps moving. Otherwise it may stay on the node with the
+    /// stale key.
     #[test]
     fn a_stale_key_starves_no_call_wherever_its_queue_is() {
         let mut random = SeededPlatform::new(1);
@@ -230,8 +231,8 @@ mod admission {
     }
 
     impl SlowNodes {
-        /// Makes `count` calls, one every `interval`, and releases each lock at once. `before_call` gets the number of a
-        /// call, returns its arguments, and may change the nodes. It is called for as long as any call is waiting.
+        /// Makes `count` calls, one every `interval`, and releases each lock at once. `before_call` gets the number of
+        /// a call, returns its arguments, and may change the nodes. It is called for as long as any call is waiting.
         fn serve(
             &mut self,
             count: usize,

@@ -14,7 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// How much a connection reads before other tasks get the thread. The replies to thousands of requests fit into this.
 const QUANTUM_BYTES: usize = 64 << 10;
-/// What a server may send in reply to any request. `CLUSTER SLOTS` needs 3 MB if no two neighbouring slots share a server.
+/// What a server may send in reply to any request. `CLUSTER SLOTS` needs 3 MB if no two neighbouring slots share a
+/// server.
 const BASE_ALLOWANCE_BYTES: usize = 4 << 20;
 
 /// How many more bytes a stream may read. Whoever uses the connection renews this for each reply that it awaits.

@@ -1,7 +1,7 @@
 //! The invariants `busy_means_rival` and `unavailable_means_fault`.
 //!
-//! Users answer "busy" with a 409 or a skip, and "unavailable" with a 503, an alert or a fallback. So a call must not get
-//! the one in place of the other, least of all merely because other calls of its process have arrived with it.
+//! Users answer "busy" with a 409 or a skip, and "unavailable" with a 503, an alert or a fallback. So a call must not
+//! get the one in place of the other, least of all merely because other calls of its process have arrived with it.
 //!
 //! The checks judge a failure by what has really happened to the servers, and by the replies that they have sent.
 

@@ -157,8 +157,8 @@ impl Simulation {
         eviction_timeout * round_count * (1 + unresponsive_count) + reserved_time + recovery_time
     }
 
-    /// Whether each waiter that could take these keys may be kept from them by a call for several keys that has priority.
-    /// The scenarios with several keys check how long that lasts.
+    /// Whether each waiter that could take these keys may be kept from them by a call for several keys that has
+    /// priority. The scenarios with several keys check how long that lasts.
     fn is_kept_for_several_keys(&self, mask: u8) -> bool {
         let mut ready = self.waiters_for(mask).filter(|call| self.notifiable_since(call).is_some()).peekable();
         ready.peek().is_some() && ready.all(|call| self.is_behind_call_for_other_keys(call))

@@ -73,8 +73,8 @@ impl Simulation {
         }
     }
 
-    /// Checks a part of `no_leaks` at the end of a history: a receiver that has not crashed has removed its used ticket.
-    /// Only the sender can clean up after a swap that arrives later than the receiver's requests.
+    /// Checks a part of `no_leaks` at the end of a history: a receiver that has not crashed has removed its used
+    /// ticket. Only the sender can clean up after a swap that arrives later than the receiver's requests.
     pub(super) fn check_used_tickets_removed(&mut self) {
         for server in 0..self.servers.len() {
             self.servers[server].expire(self.now);

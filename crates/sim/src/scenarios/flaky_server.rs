@@ -134,8 +134,8 @@ pub(super) fn lose_fence_after_release(
 /// Returns for how long a new lock may be on a bare quorum.
 ///
 /// A stale key on the third server delays the repair until that key expires. A crashed process can leave such a key
-/// behind. So can a lock with `holdForTtl`, which servers store for one round longer than its ttl, unless it was repaired there
-/// later.
+/// behind. So can a lock with `holdForTtl`, which servers store for one round longer than its ttl, unless it was
+/// repaired there later.
 pub(crate) fn settling_time(plan: &Plan) -> Time {
     let has_crash = plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Crash { .. }));
     let may_have_stale_key = has_crash || plan.ops.iter().any(|op| op.is_held_for_ttl);

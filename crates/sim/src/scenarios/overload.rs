@@ -38,8 +38,8 @@ pub(super) fn delay_replies(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, s
         .collect();
 }
 
-/// Far more calls begin at once than the servers can answer within a round's timeout, perhaps after a trickle of calls or
-/// an earlier burst on fast servers. The calls are shared, so that none waits for another, and all must be served.
+/// Far more calls begin at once than the servers can answer within a round's timeout, perhaps after a trickle of calls
+/// or an earlier burst on fast servers. The calls are shared, so that none waits for another, and all must be served.
 pub(super) fn send_burst(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     plan.config = Config { max_ttl: Duration::from_secs(5), tracks_membership: true, ..Config::new(3) };
     plan.latency.disable_slow_messages();

@@ -74,7 +74,8 @@ pub(super) fn repair_acl(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         ops.extend(busy_times.map(|at| Op { keys: 2, ..acquire(plan, OLD, at, 0) }));
     }
 
-    // While a server still denies the queues, the old process is right to yield. The new one has only not found out yet.
+    // While a server still denies the queues, the old process is right to yield. The new one has only not found out
+    // yet.
     if forgotten_server.is_some() || rng.percent(50) {
         for (index, at) in (COMPARE_FROM..COMPARE_UNTIL).step_by(250 * MS as usize).enumerate() {
             ops.extend(wait_for_holder([OLD, NEW][index % 2], at));

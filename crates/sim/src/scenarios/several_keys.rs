@@ -12,8 +12,8 @@ use crate::plan::{DataLoss, Fault, FaultKind, Op, Plan};
 use crate::rng::Rng;
 use crate::world::call::KEYS;
 
-/// One of three keys, the book, is held for long. Carts for the book and the pen keep arriving in any process, and so do
-/// calls that need only the pen, the ink or both. Those must not wait for the book.
+/// One of three keys, the book, is held for long. Carts for the book and the pen keep arriving in any process, and so
+/// do calls that need only the pen, the ink or both. Those must not wait for the book.
 pub(super) fn block_one_key(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let start = prepare(rng, plan, "free_keys_stay_usable");
     let mut keys = [0b001, 0b010, 0b100];
@@ -36,8 +36,8 @@ pub(super) fn block_one_key(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
 }
 
 /// Each of two to five keys has a queue of calls that outlasts the wait of a cart for all of them. Their holders
-/// change at different moments, so the keys are never free together unless the cart makes some of them wait. A second cart
-/// may want some of the same keys.
+/// change at different moments, so the keys are never free together unless the cart makes some of them wait. A second
+/// cart may want some of the same keys.
 pub(super) fn keep_single_keys_busy(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let start = prepare(rng, plan, "several_keys_are_served");
     let key_count = rng.between(2, KEYS.len() as u64);

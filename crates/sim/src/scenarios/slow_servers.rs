@@ -14,7 +14,8 @@ use crate::world::call::KEYS;
 const DEFAULT_WAIT: Duration = Duration::from_secs(25);
 const DEFAULT_OUTAGE_WAIT: Duration = Duration::from_millis(6550);
 
-/// The servers are fast at first, so that a process has to notice the change. They then stay slow until every wait is over.
+/// The servers are fast at first, so that a process has to notice the change. They then stay slow until every wait is
+/// over.
 const SLOW_FROM: Time = 4 * SECOND;
 const CALLS_UNTIL: Time = SLOW_FROM + 5 * SECOND;
 const SLOW_UNTIL: Time = CALLS_UNTIL + 26 * SECOND;

@@ -50,8 +50,8 @@ pub(super) fn disturb_receiver(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>
     *ops = vec![send(plan, MS, ttl, vec![receiver]), acquire_for(plan, draw_process(rng, plan), SECOND, ttl, MS)];
 }
 
-/// Servers restart before and after a transfer, so that its receivers need a wide round. If a quorum keeps the ticket and
-/// there is one receiver, it must get the lock. Otherwise there are several, some of which lose a connection.
+/// Servers restart before and after a transfer, so that its receivers need a wide round. If a quorum keeps the ticket
+/// and there is one receiver, it must get the lock. Otherwise there are several, some of which lose a connection.
 pub(super) fn redeem_during_rollout(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let servers = use_healthy_servers(rng, plan);
     let (spare, quorum) = servers.split_at(servers.len() - plan.config.quorum);
@@ -81,7 +81,8 @@ pub(super) fn redeem_during_rollout(rng: &mut Rng, plan: &mut Plan, ops: &mut Ve
     *ops = vec![send(plan, sent_at, ttl, receivers), stranger];
 }
 
-/// Gives the plan three or five servers that are fast enough and have the right time, and returns them in a random order.
+/// Gives the plan three or five servers that are fast enough and have the right time, and returns them in a random
+/// order.
 fn use_healthy_servers(rng: &mut Rng, plan: &mut Plan) -> Vec<usize> {
     use_long_quarantine(plan);
     plan.config.node_timeout = Duration::from_millis(100);

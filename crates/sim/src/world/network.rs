@@ -286,8 +286,8 @@ impl Simulation {
         }
     }
 
-    /// Detects an unresponsive node in three stages. When the oldest request in flight exceeds the hedge delay, the node is
-    /// reported as lagging, and when it exceeds `node_timeout`, as down. If no reply arrives for another
+    /// Detects an unresponsive node in three stages. When the oldest request in flight exceeds the hedge delay, the
+    /// node is reported as lagging, and when it exceeds `node_timeout`, as down. If no reply arrives for another
     /// `connect_timeout`, the process closes the connection.
     pub(crate) fn check_timeout(&mut self, process: usize, node: usize, epoch: u32) {
         let now = self.now;
