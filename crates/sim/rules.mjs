@@ -1,9 +1,9 @@
 // The invariants that the simulator checks in each history. When a history violates one, the simulator prints its name.
 //
-// In 3 of 10 histories, the faults go beyond Redlock's assumptions: the clocks of servers jump, and keys are deleted. A key may
-// then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `ttl_held` are not checked, nor is
-// `no_stranger_in_transit` for a transfer that ends after such a fault. In a third of those histories, servers also lose their
-// fences, so `tokens_unique` is not checked either.
+// In 3 of 10 histories, the faults go beyond Redlock's assumptions: the clocks of servers jump, and keys are deleted. A
+// key may then have two holders, so `quorum_holds_key`, `mutual_exclusion`, `tokens_increase` and `ttl_held` are not
+// checked. `no_stranger_in_transit` excuses such a second holder beside the sender or the receiver, but none between
+// them. In a third of those histories, servers also lose their fences, so `tokens_unique` is not checked either.
 
 export const rules = {
   quorum_holds_key: 'A quorum of servers holds the key of a valid lock until its validity ends.',

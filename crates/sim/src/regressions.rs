@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use quorlock_core::{Config, LockMode, RetryPolicy};
 
-use crate::clock::{Clock, MS};
+use crate::clock::{Clock, MS, Time};
 use crate::plan::generate::generate_plan;
-use crate::plan::{FaultModel, Latency, Op, Plan};
+use crate::plan::{Fault, FaultKind, FaultModel, Latency, Op, Plan, Transfer, Trigger};
 use crate::rng::Rng;
 use crate::scenarios::acquire;
 use crate::scenarios::fairness::contend_with_handovers;
@@ -91,4 +91,31 @@ fn a_waiter_with_a_larger_limit_than_the_one_ahead_may_have_to_poll() {
             Op { mode: LockMode::Semaphore(2), retry, ..acquire(plan, 2, 480 * MS, MS) },
         ];
     });
+}
+
+/// A receiver presents its ticket at about 500 ms, and is then stalled for 280 ms. At `jump_at`, the clocks of all
+/// servers jump so far that the key expires, and a stranger acquires it.
+fn check_clock_jump_during_transfer(jump_at: Time) {
+    check_scenario(5, |_, plan, ops| {
+        plan.fault_model = FaultModel::BeyondAssumptions;
+        plan.heal_at = 5000 * MS;
+
+        let stall = FaultKind::Stall { process: 1, duration: 280 * MS };
+        plan.faults.push(Fault { trigger: Trigger::TicketPresented { nth: 1 }, kind: stall });
+        plan.faults.extend((0..3).map(|server| Fault::at(jump_at, FaultKind::ClockJump { server, ms: 6000 })));
+
+        let transfer = Transfer { ticket_ttl: Duration::from_secs(2), receivers: vec![acquire(plan, 1, 500 * MS, MS)] };
+        let sender = Op { transfer: Some(transfer), ..acquire(plan, 0, MS, MS) };
+        *ops = vec![sender, acquire(plan, 2, jump_at + 10 * MS, 10 * MS)];
+    });
+}
+
+#[test]
+fn a_second_holder_after_the_swap_is_no_stranger_in_transit() {
+    check_clock_jump_during_transfer(600 * MS);
+}
+
+#[test]
+fn a_ticket_is_not_redeemed_after_a_clock_jump_has_let_a_stranger_in() {
+    check_clock_jump_during_transfer(300 * MS);
 }

@@ -1,6 +1,6 @@
 //! The invariants on transfers and their tickets. A receiver's lock is checked like any other.
 
-use quorlock_core::ReleaseResult;
+use quorlock_core::{LockId, ReleaseResult};
 
 use super::key_indices;
 use crate::clock::{MS, Time};
@@ -33,12 +33,12 @@ impl Simulation {
     }
 
     /// Checks `ticket_single_use` and `no_stranger_in_transit` for a new holder.
-    pub(crate) fn check_redemption(&mut self, call: usize, permit: usize) {
+    pub(crate) fn check_redemption(&mut self, call: usize, id: LockId, permit: usize) {
         let own_ticket = self.calls.all[call].ticket;
         let keys = self.calls.all[call].op.keys;
-        for (index, record) in self.tickets.iter_mut().enumerate() {
-            if own_ticket != Some(index) && permit == 0 && key_indices(keys).any(|key| key == record.key) {
-                record.stranger.get_or_insert(call);
+        for index in 0..self.tickets.len() {
+            if own_ticket != Some(index) && permit == 0 && key_indices(keys).any(|key| key == self.tickets[index].key) {
+                self.note_stranger(index, call);
             }
         }
 
@@ -55,9 +55,26 @@ impl Simulation {
             self.violate("ticket_single_use", format!("calls {earlier} and {call} have redeemed the same ticket"));
         } else if let Some(stranger) = record.stranger
             && !record.may_have_had_rival
+            && !record.lost_before_stranger.contains(&id)
         {
             let message = format!("call {call} has redeemed a ticket, although call {stranger} held the key meanwhile");
             self.violate("no_stranger_in_transit", message);
+        }
+    }
+
+    /// Notes that a call without this ticket has been granted its key, unless an earlier one has.
+    fn note_stranger(&mut self, index: usize, call: usize) {
+        let may_have_lost_protection = self.may_have_lost_protection();
+        let record = &mut self.tickets[index];
+        if record.stranger.is_some() {
+            return;
+        }
+
+        record.stranger = Some(call);
+        for &(id, server) in &record.swaps {
+            if may_have_lost_protection && self.servers[server].store.held_until(KEYS[record.key], id).is_none() {
+                record.lost_before_stranger.push(id);
+            }
         }
     }
 

@@ -31,6 +31,7 @@ impl Simulation {
             format!("server {server} executes {}: {reply:?}", describe_request(request))
         });
 
+        self.note_swap(server, request, &reply);
         self.note_returned_ticket(server, request, &reply);
         self.count_request(server, request, &reply);
         self.publish(server);

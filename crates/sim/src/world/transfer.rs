@@ -26,6 +26,11 @@ pub(crate) struct TicketRecord {
     pub(crate) redeemed_by: Option<(usize, u32)>,
     /// The first call without this ticket that has been granted the key.
     pub(crate) stranger: Option<usize>,
+    /// The locks for which the ticket has been swapped, each with the server that did it.
+    pub(crate) swaps: Vec<(LockId, usize)>,
+    /// Those of these locks that a fault beyond the assumptions may have removed before the stranger got the key. For
+    /// them, the stranger is a second holder, and did not come in between.
+    pub(crate) lost_before_stranger: Vec<LockId>,
     /// Whether a fault beyond the assumptions may have given the key a second holder before the transfer ended.
     pub(crate) may_have_had_rival: bool,
     /// Whether a server that no longer had the ticket has got it back from a snapshot.
@@ -51,6 +56,8 @@ impl Simulation {
             stored_on: Vec::new(),
             redeemed_by: None,
             stranger: None,
+            swaps: Vec::new(),
+            lost_before_stranger: Vec::new(),
             may_have_had_rival: false,
             is_restored: false,
         });
@@ -94,6 +101,16 @@ impl Simulation {
 
         self.trigger_faults(Trigger::TicketPresented { nth: index as u32 + 1 });
         Some(self.tickets[index].ticket)
+    }
+
+    /// Notes that a server has swapped a ticket for the lock of a receiver, which may only hear of it much later.
+    pub(crate) fn note_swap(&mut self, server: usize, request: &Request, reply: &Reply) {
+        if let Command::Swap { from, .. } = request.command
+            && reply.vote().is_some_and(|vote| !vote.granted.is_empty())
+            && let Some(record) = self.tickets.iter_mut().find(|record| record.ticket.id == from)
+        {
+            record.swaps.push((request.id, server));
+        }
     }
 
     /// Notes that a failed round has put a ticket back. The winner's release may have passed that server already, so

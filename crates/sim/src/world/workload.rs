@@ -188,7 +188,7 @@ impl Simulation {
             format!("call {index} holds lock {}, token {token}", abbreviate_id(id))
         });
 
-        self.check_redemption(index, permit);
+        self.check_redemption(index, id, permit);
         self.check_local_order(index);
         self.check_ttl_held(index);
         self.check_expires_after_crash(index);
