@@ -1,11 +1,12 @@
 'use strict'
 
 // Routine operations on real servers. Holders keep their locks through them, so a call that waits for such a lock must not
-// go to the fallback.
+// go to the fallback. A slow machine can stretch any pause into an outage, so crates/core/src/tests/failover.rs has the
+// exact time that the engine adds to each operation.
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { sleep, waitFor } = require('../../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { startServer } = require('../../faults/fault')
 const { AS_OTHER_PROCESS, connectAllNodes, enableRestartGuard } = require('../../helpers/quorlock')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
@@ -20,6 +21,8 @@ const {
 
 /** The figure of the guide, less the time that an event may take to reach the test. */
 const LONGEST_PAUSE_MS = 2900
+/** Ten times the usual pause. */
+const PAUSE_DEADLINE_MS = 20_000
 const KEY_PREFIX = '{locks}:'
 const LONG_DEADLINE = { deadline: 120_000, every: 50 }
 
@@ -66,7 +69,7 @@ function measurePause(redlock) {
 
 describe('routine maintenance', SIDE_BY_SIDE, () => {
   for (const [name, prepare] of Object.entries(OPERATIONS)) {
-    test(`a waiter does not fall back if ${name}`, async (t) => {
+    test(`if ${name}, locking resumes, and a waiter sits out a pause of less than three seconds`, async (t) => {
       const [{ nodes, ...options }, operate] = await prepare(t)
       const holder = await connectAllNodes(t, nodes, { ...options, ...AS_OTHER_PROCESS })
       const redlock = await connectAllNodes(t, nodes, { ...options, fallback: 'local' })
@@ -75,12 +78,11 @@ describe('routine maintenance', SIDE_BY_SIDE, () => {
 
       const pause = measurePause(redlock)
       await operate()
-      const pauseMs = await pause
+      const pauseMs = await withTimeout(PAUSE_DEADLINE_MS, pause, 'the pause')
       await lock.release()
 
       const hasFallenBack = await waiter
-      if (pauseMs > LONGEST_PAUSE_MS) t.skip(`this machine has taken ${Math.round(pauseMs)} ms, which is an outage`)
-      else assert.equal(hasFallenBack, false, `the pause took ${pauseMs} ms`)
+      assert.ok(!hasFallenBack || pauseMs > LONGEST_PAUSE_MS, `the waiter fell back in a pause of ${pauseMs} ms`)
     })
   }
 

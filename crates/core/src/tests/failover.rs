@@ -255,3 +255,40 @@ fn locks_are_granted_again_when_the_failover_ends_is_aborted_or_hangs() {
     assert_eq!(seconds_until_grant(|fixture| fixture.promote(TestNode::default())), 1);
     assert_eq!(seconds_until_grant(|_| ()), 5);
 }
+
+/// Waiters go to a fallback after three seconds, and the operation itself may need the other two.
+#[test]
+fn after_routine_maintenance_the_only_node_votes_one_second_after_it_is_reached() {
+    let server = |run_id: &str, is_in_cluster| ServerIdentity {
+        run_id: Some(run_id.into()),
+        uptime: Some(ms(3_600_000)),
+        is_in_cluster,
+        ..Default::default()
+    };
+    let promoted = |replica| ServerIdentity { promoted_replid: Some("promotion".into()), ..replica };
+
+    for (operation, is_announced, successor) in [
+        ("a restart", false, ServerIdentity { uptime: Some(ms(0)), ..server("new", false) }),
+        ("a slot move", false, server("new", true)),
+        ("CLUSTER FAILOVER", false, promoted(server("new", true))),
+        ("SENTINEL FAILOVER", true, promoted(server("new", false))),
+    ] {
+        let mut fixture = Fixture::unconnected(Config { restart_guard: RestartGuard::Reclaim, ..config(1) });
+        let status = NodeStatus::Up(server("old", successor.is_in_cluster));
+        fixture.step(EngineInput::NodeStatusChanged { node: 0, status });
+        fixture.hold_lock(params("held", TTL));
+
+        if is_announced {
+            fixture.step(EngineInput::Failover { node: 0, is_pending: true });
+        } else {
+            fixture.report_down(0);
+        }
+        fixture.advance(ms(1000));
+        fixture.step(EngineInput::NodeStatusChanged { node: 0, status: NodeStatus::Up(successor) });
+
+        fixture.run_for(ms(999));
+        assert!(fixture.engine.node_error(fixture.now, 0).is_some(), "{operation}");
+        fixture.run_for(ms(1));
+        assert!(fixture.engine.node_error(fixture.now, 0).is_none(), "{operation}");
+    }
+}
