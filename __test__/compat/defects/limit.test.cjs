@@ -45,14 +45,15 @@ test('redis-semaphore admits three holders to a semaphore with a limit of two', 
   assertDefect(t, peers.semaphore, { fails: holders === 3, seen: `${holders} of 3 calls got one of two places` })
 })
 
-test('quorlock admits at most two of the same three callers', async (t) => {
+test('quorlock admits exactly two of the same three callers', async (t) => {
   const key = uniqueKey()
   async function connect(urls) {
     const redlock = await connectAllNodes(t, urls)
-    return () => redlock.tryAcquire(key, 20_000, { limit: 2 })
+    // A single attempt may end in a split vote, which admits nobody.
+    return () => redlock.tryAcquire(key, 60_000, { limit: 2, wait: 5000 })
   }
   const hasBeenAsked = async () => (await cluster.all('KEYS', `${key}*`)).every((keys) => keys.length > 0)
 
   const holders = await countHolders(t, connect, hasBeenAsked)
-  assert.ok(holders <= 2, `${holders} of 3 calls got one of two places`)
+  assert.equal(holders, 2)
 })
