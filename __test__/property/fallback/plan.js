@@ -39,14 +39,20 @@ function drawVirtualHistory(seed) {
   return { instanceCount, fallback: dice.pick('local', 'redlock'), faults: drawFaults(dice, duration), calls, closing }
 }
 
-/** A history for real servers, which have `fault` once briefly and once for long. No call of it may fail. */
-function drawRealHistory(seed, fault) {
+/**
+ * A history for real servers, which have `fault` once briefly and once for long. No call of it may fail.
+ *
+ * If the fault `isHidden`, each call has to give up on the nodes by itself. That takes longer, and needs the default wait,
+ * so the work is kept short enough for that.
+ */
+function drawRealHistory(seed, fault, isHidden) {
   const dice = createDice(seed)
   const instanceCount = dice.pick(1, 2)
 
   const faults = []
   let at = 0
-  for (const length of dice.pick([400, 7000], [7000, 400])) {
+  const long = isHidden ? 16_000 : 7000
+  for (const length of dice.pick([400, long], [long, 400])) {
     at += dice.pick(300, 1500)
     faults.push({ at, fault, count: dice.pick(2, 3) })
     at += length
@@ -58,7 +64,7 @@ function drawRealHistory(seed, fault) {
     instance: dice.below(instanceCount),
     method: 'withLock',
     ttl: TTLS[1],
-    options: { wait: 600_000 },
+    ...(isHidden ? { options: {}, work: 75 } : { options: { wait: 600_000 } }),
   }))
   return { instanceCount, fallback: 'local', faults, calls, closing: null }
 }

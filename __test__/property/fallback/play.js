@@ -16,6 +16,7 @@ const { LOOK_INTERVAL_MS, Referee } = require('./referee')
  * @property {(ttl: number) => boolean} mayRefuseTtl whether servers may still be too young for this TTL
  * @property {number} slack by how much a deadline may be missed
  * @property {number} maxOvertaken how many later calls may overtake a waiter
+ * @property {boolean} [isFaultHidden] whether faulty nodes stay up, so that only the calls show the fault
  * @property {boolean} isExact whether the referee sees every loss of the quorum at its very moment
  */
 

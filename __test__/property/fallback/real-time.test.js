@@ -27,6 +27,12 @@ const setFull = ({ server }, isFull) => server.command('CONFIG', 'SET', 'maxmemo
  */
 const FAULTS = {
   hang: { set: ({ proxy }, isOn) => (isOn ? proxy.toClient.hold() : proxy.toClient.pass()) },
+  // Too late for a vote, but not for `nodeTimeout`. Calls then fall back one by one, and later ones may overtake them.
+  'reply too late': {
+    set: ({ proxy }, isOn) => (isOn ? proxy.toClient.delay(1100) : proxy.toClient.pass()),
+    isHidden: true,
+    maxOvertaken: Infinity,
+  },
   'reply with an unknown error': { set: ({ errors }, isOn) => errors.failWith(() => isOn && 'upstream failure') },
   'are full': { set: setFull, affectsAll: true },
   // Nothing but a call can then find out that the fault has ended, and later calls may overtake that one.
@@ -52,7 +58,7 @@ function createClock() {
 }
 
 /** @returns {import('./play').World} */
-function createWorld(nodes, { set, affectsAll, maxOvertaken = 5 }) {
+function createWorld(nodes, { set, affectsAll, isHidden, maxOvertaken = 5 }) {
   const clock = createClock()
   let faultySince = Infinity
 
@@ -66,6 +72,7 @@ function createWorld(nodes, { set, affectsAll, maxOvertaken = 5 }) {
     mayRefuseTtl: () => false,
     slack: 10 * NODE_TIMEOUT,
     maxOvertaken,
+    isFaultHidden: isHidden,
     isExact: false,
   }
 }
@@ -75,7 +82,7 @@ describe('random histories of a FallbackLock on real servers', SIDE_BY_SIDE, () 
     const seed = FIRST_SEED + index
 
     test(`the fallback serves the outage, and only the outage, of nodes that ${name} (seed ${seed})`, async (t) => {
-      const history = drawRealHistory(seed, name)
+      const history = drawRealHistory(seed, name, fault.isHidden)
       const cluster = await startCluster(t)
       if (fault.keys) await cluster.all('ACL', 'SETUSER', 'default', 'resetkeys', fault.keys)
 
@@ -83,7 +90,7 @@ describe('random histories of a FallbackLock on real servers', SIDE_BY_SIDE, () 
       const proxies = await startProxies(t, { ports: errorProxies.map(({ port }) => port) })
       const nodes = cluster.servers.map((server, i) => ({ server, errors: errorProxies[i], proxy: proxies[i] }))
 
-      const options = { ...PATIENT, nodeTimeout: NODE_TIMEOUT, maxTtl: MAX_TTL }
+      const options = { ...PATIENT, nodeTimeout: fault.isHidden ? 600_000 : NODE_TIMEOUT, maxTtl: MAX_TTL }
       const fallback = { nodes: `memory:${name}`, maxTtl: MAX_TTL, restartGuard: false }
       const open = (urls) => connectAllNodes(t, urls, { ...options, fallback: new Redlock(fallback) })
       const urlLists = [proxies.map(({ url }) => url), cluster.urls].slice(0, history.instanceCount)

@@ -8,6 +8,7 @@ const { LockContendedError, QuorumUnavailableError, RedlockClosedError } = requi
 
 // The figures of the guide. They are not imported, so that a change to the library's would be noticed.
 const SWITCH_MS = 3000
+const SLOW_SWITCH_MS = 7550
 const RETURN_MS = 1000
 const SAME_OUTAGE_MS = 2000
 const DEFAULT_WAIT_MS = 25_000
@@ -29,6 +30,9 @@ class Observed {
   outageSeenAt = -Infinity
   /** When a call's wait has first ended in the present loss of the quorum. From then on, new calls may fall back. */
   trippedAt = Infinity
+  /** When its nodes were last faulty, and when they first granted a lock to a call that began after that. */
+  faultSeenAt = -Infinity
+  provenSince = 0
   isDegraded = false
   isClosed = false
 
@@ -83,6 +87,7 @@ class Referee {
       this.#checkFallbackIsNeeded(call, instance)
     } else if (instance.lostSince === Infinity) {
       instance.outageSeenAt = -Infinity
+      if (call.began > instance.faultSeenAt) instance.provenSince = Math.min(instance.provenSince, this.#world.now())
     }
     this.#checkExclusion(call, lock)
     this.#checkOrder(call)
@@ -132,7 +137,12 @@ class Referee {
   look() {
     const now = this.#world.now()
 
-    for (const instance of this.#instances) {
+    for (const [index, instance] of this.#instances.entries()) {
+      if (this.#world.faultySince(index) !== Infinity) {
+        instance.faultSeenAt = now
+        instance.provenSince = Infinity
+      }
+
       const { hasQuorum, nodes } = instance.redlock.stats()
       const hasLostItForLong =
         instance.lostSince !== Infinity && this.#age(instance.seemsLostSince) >= SWITCH_MS - LOOK_INTERVAL_MS
@@ -201,8 +211,9 @@ class Referee {
   #checkFallbackIsNeeded(call, instance) {
     if (call.hasLongTtl && this.#wasTtlRefusedLately(call)) return
 
-    const isInTime = this.#age(instance.quorumSince) <= RETURN_MS
-    this.#expect(isInTime, `${call.name} does not use the fallback a second after the quorum is back`)
+    const backSince = this.#world.isFaultHidden ? instance.provenSince : instance.quorumSince
+    const isInTime = this.#age(backSince) <= RETURN_MS
+    this.#expect(isInTime, `${call.name} does not use the fallback a second after the nodes are back`)
 
     const hasReason = call.isFollower || call.began >= instance.trippedAt || this.#continuesOutage(instance)
     if (this.#world.isExact) this.#expect(hasReason, `${call.name} does not fall back for a blip`)
@@ -218,8 +229,12 @@ class Referee {
     // An instance can only notice a fault of its nodes once it sends them something.
     const noticeableSince = Math.max(faultySince(call.instance), call.began)
     const outageSince = Math.min(this.#instances[call.instance].lostSince, noticeableSince)
-    const dueAt = Math.max(outageSince + SWITCH_MS, call.began, isForFreeKey(call) ? 0 : this.#releasedAt)
-    this.#expect(this.#age(dueAt) <= slack, `${call.name} does not wait for the nodes after three seconds of an outage`)
+    const switchMs = this.#world.isFaultHidden ? SLOW_SWITCH_MS : SWITCH_MS
+    const dueAt = Math.max(outageSince + switchMs, call.began, isForFreeKey(call) ? 0 : this.#releasedAt)
+    this.#expect(
+      this.#age(dueAt) <= slack,
+      `${call.name} does not wait for the nodes after ${switchMs} ms of an outage`,
+    )
   }
 
   #checkExclusion(call, lock) {
