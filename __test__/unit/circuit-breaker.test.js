@@ -1,14 +1,14 @@
 'use strict'
 
-// What a circuit breaker makes of a call that fails although the nodes have a quorum. Nodes in memory are never too slow, so
-// these tests report such a failure themselves.
+// What a circuit breaker makes of nodes that are too slow, or still connecting. Nodes in memory are neither, so these
+// tests report such failures and states themselves.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { QuorumUnavailableError } = require('../..')
 const { CircuitBreaker } = require('../../dist/fallback/circuit-breaker')
 const { PARTS } = require('../../dist/runtime/symbols')
-const { open, outcome } = require('./test-redlock/helpers')
+const { createDeferred, open, outcome } = require('./test-redlock/helpers')
 
 const REQUEST = { key: 'key', ttl: 2000, signal: null }
 const OUTAGE = new QuorumUnavailableError('too few nodes have voted in time', { key: 'key', attempts: 1 })
@@ -71,4 +71,47 @@ test('a call that fails just before the nodes are known to be down does not shor
 
   await nodes.advance(1)
   assert.equal(waiter.state, 'resolved')
+})
+
+test('the whole of a backlog returns after a grant, and so does the next backlog', async (t) => {
+  const { nodes, breaker } = createBreaker(t)
+  await nodes.settled()
+
+  for (let backlog = 0; backlog < 2; backlog += 1) {
+    const waiters = [0, 1].map(() => waitOn(breaker.handleFailure(REQUEST, OUTAGE, true)))
+    breaker.handleGrant(REQUEST.ttl)
+    await nodes.advance(500)
+    assert.deepEqual(
+      waiters.map(({ state }) => state),
+      ['resolved', 'resolved'],
+    )
+  }
+})
+
+test('waiters stay at the nodes while one that is still connecting can complete the quorum', async (t) => {
+  const time = open(t)
+  const { source, settings } = time[PARTS]()
+  const nodes = ['up', 'connecting', 'down'].map((state) => ({ name: state, state }))
+  const partition = { hasQuorum: false, stats: () => ({ nodes, quorum: 2, hasQuorum: false }) }
+  const breaker = new CircuitBreaker(source, partition, settings.clock)
+  const waiter = waitOn(breaker.chooseRoute('key'))
+  await time.advance(10_000)
+  assert.equal(waiter.state, 'pending')
+
+  nodes[1].state = 'down'
+  breaker.handleNodeChange()
+  await time.advance(3000)
+  assert.deepEqual([waiter.state, breaker.isOut], ['resolved', true])
+})
+
+test('a lock that is granted while its call is being withdrawn reaches that call', async (t) => {
+  const { nodes, breaker } = createBreaker(t)
+  await nodes.failNodes(3)
+  const grant = createDeferred()
+  const call = outcome(breaker.chooseRoute('key').wait(REQUEST, () => grant.promise))
+  await nodes.advance(3000)
+
+  grant.resolve('lease')
+  await nodes.settled()
+  assert.equal(call.value, 'lease')
 })

@@ -12,6 +12,7 @@ const {
   connectAllNodes,
   overrideTiming,
   uniqueKey,
+  waitForWaiters,
   FallbackLock,
   LockContendedError,
   QuorumUnavailableError,
@@ -148,7 +149,8 @@ test('if the replies of the nodes are always too late, a call falls back when it
   await waitForLockFromNodes(redlock)
 })
 
-test('a call does not fall back from refusing nodes that have recovered, if a bare quorum reports a holder', async (t) => {
+/** Two of three servers are out of memory until `setMaxMemory('0')`, and the instance has fallen back. */
+async function fallBackFromFullServers(t) {
   const own = await startCluster(t)
   // With the write probe denied, only a call can find out that the nodes have recovered.
   await own.all('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*')
@@ -159,10 +161,29 @@ test('a call does not fall back from refusing nodes that have recovered, if a ba
   await waitFor(() => redlock.withLock('lock:first', 20_000, ({ degraded }) => degraded, { wait: 0 }))
   await waitFor(() => redlock.stats().nodes.filter(({ state }) => state === 'refusing').length === 2)
   await redlock.withLock('lock:second', 20_000, () => {}, { wait: 600_000 }) // new calls use the fallback after this
+  return { redlock, healthy, full, setMaxMemory }
+}
 
+test('a call does not fall back from refusing nodes that have recovered, if a bare quorum reports a holder', async (t) => {
+  const { redlock, healthy, full, setMaxMemory } = await fallBackFromFullServers(t)
   await setMaxMemory('0')
   await lockByHand(full, 'lock:busy')
   healthy.pause()
   await assert.rejects(redlock.withLock('lock:busy', 20_000, assert.fail, { wait: 0 }), LockContendedError)
   healthy.resume()
+})
+
+test('a call waits for a holder on refusing nodes that have recovered, and does not count as timed out', async (t) => {
+  const { redlock, healthy, full, setMaxMemory } = await fallBackFromFullServers(t)
+  await setMaxMemory('0')
+  const servers = [healthy, ...full]
+  await lockByHand(servers, 'lock:busy')
+  assert.equal(await redlock.tryWithLock('lock:busy', 20_000, () => 'ran'), undefined)
+
+  const { timedOut } = redlock.stats()
+  const waiter = redlock.withLock('lock:busy', 20_000, ({ degraded }) => degraded, { wait: 600_000 })
+  await waitForWaiters(servers)
+  await Promise.all(servers.map((server) => server.command('DEL', 'lock:busy')))
+  assert.equal(await waiter, false)
+  assert.equal(redlock.stats().timedOut, timedOut)
 })

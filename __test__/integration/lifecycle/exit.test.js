@@ -60,6 +60,11 @@ describe('a process ends', SIDE_BY_SIDE, () => {
     }
   }
 
+  test('a process that has fallen back exits by itself while the outage lasts', async (t) => {
+    const { child } = start(t, 'degraded', `redis://localhost:${await freePort()}`)
+    assert.equal(await endsWith(child, 0, /QUORLOCK_NO_SERVER/), 'true\n')
+  })
+
   test('a process that cannot reach Redis on localhost exits by itself, and prints how to start a server', async (t) => {
     const port = await freePort()
     const nodes = `redis://localhost:${port}`

@@ -4,7 +4,8 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { RedlockClosedError } = require('../../..')
+const { FallbackLock, QuorumUnavailableError, RedlockClosedError } = require('../../..')
+const { PARTS } = require('../../../dist/runtime/symbols')
 const { open, openWithFallback, outcome } = require('./helpers')
 
 test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time through an outage, and uses the nodes again once they recover', async (t) => {
@@ -211,7 +212,7 @@ test('a waiter whose TTL is too long for restarted servers keeps its place in th
 
 test('a call whose wait is shorter than the outage so far takes the waiters for its key along', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
-  await nodes.settled()
+  await nodes.advance(10_000)
   await nodes.failNodes(3)
   const waiter = outcome(redlock.acquire('key', 5000))
   await nodes.advance(1200)
@@ -219,4 +220,116 @@ test('a call whose wait is shorter than the outage so far takes the waiters for 
   await redlock.withLock('key', 5000, () => {}, { wait: 1000 })
   await nodes.advance(10)
   assert.equal(waiter.value?.degraded, true)
+})
+
+test('a call finds a quorum that came back without an event, and the next blip is not taken for an outage', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await open(t, { with: nodes }).acquire('busy', 60_000, { renew: true })
+
+  // The first 100 ms let the quarantine end between two of the breaker's regular looks at the nodes.
+  await nodes.failNodes(3)
+  await nodes.advance(100)
+  for (const node of [1, 2]) await nodes.restartNode(node)
+  await nodes.failNodes(0)
+  assert.equal((await redlock.tryAcquire('free', 5000)).degraded, true)
+  await nodes.advance(2100)
+  assert.equal(redlock.stats().hasQuorum, true)
+
+  const waiter = outcome(redlock.acquire('busy', 1000))
+  await nodes.settled()
+  assert.equal(waiter.state, 'pending')
+
+  await nodes.failNodes(3)
+  await nodes.advance(1000)
+  assert.equal(waiter.state, 'pending')
+})
+
+test('a waiter sits out a restart of the only server that takes 1.5 s, but not one of 2.5 s', async (t) => {
+  for (const [awayMs, state] of [
+    [1500, 'pending'],
+    [2500, 'resolved'],
+  ]) {
+    const { nodes, redlock } = openWithFallback(t, 'local', { nodes: 1 })
+    const waiter = await waitBehindHolder(t, nodes, redlock, 'busy')
+
+    await nodes.failNodes(1)
+    await nodes.advance(awayMs)
+    await nodes.restartNode(0)
+    await nodes.failNodes(0)
+    await nodes.advance(10_000)
+    assert.equal(waiter.state, state)
+  }
+})
+
+test('a FallbackLock that is created in an outage switches after three seconds, and names the failed nodes', async (t) => {
+  const nodes = open(t)
+  await nodes.failNodes(2)
+  const redlock = new FallbackLock(nodes, 'local')
+  t.after(() => redlock.close())
+  const faults = []
+  redlock.on('degraded', ({ cause }) => faults.push(...cause.votes.map(({ node, code }) => `${node} ${code}`)))
+
+  const call = outcome(redlock.withLock('key', 5000, isDegraded))
+  await nodes.advance(3000)
+  assert.equal(call.value, true)
+  assert.deepEqual(faults, ['node-0 CONNECT', 'node-1 CONNECT'])
+})
+
+test('each call whose wait ends in a blip takes the waiters for its keys along, however long it has waited', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await open(t, { with: nodes }).acquire(['a', 'b'], 60_000)
+  outcome(redlock.withLock('a', 5000, isDegraded, { wait: 5000 }))
+  outcome(redlock.withLock(['b', 'c'], 5000, isDegraded, { wait: 5500 }))
+  const waiters = ['a', 'b'].map((key) => outcome(redlock.withLock(key, 5000, isDegraded)))
+
+  await nodes.advance(4000)
+  await nodes.failNodes(3)
+  await nodes.advance(2000)
+  assert.deepEqual(
+    waiters.map(({ value }) => value),
+    [true, true],
+  )
+})
+
+test('a call that gives up on slow nodes falls back alone, even if they are down at that moment', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  // Nodes in memory are never too slow, so the test fails the call itself.
+  const { source, settings } = nodes[PARTS]()
+  const tooSlow = new QuorumUnavailableError('too few nodes have voted in time')
+  const giveUp = () => new Promise((_, reject) => settings.clock.after(6550, () => reject(tooSlow)))
+  t.mock.method(source, 'acquire', giveUp, { times: 1 })
+
+  const slow = outcome(redlock.withLock('key', 5000, isDegraded))
+  await nodes.advance(6500)
+  await nodes.failNodes(3)
+  await nodes.advance(100)
+  const next = outcome(redlock.withLock('other', 5000, isDegraded))
+  await nodes.advance(100)
+  assert.deepEqual([slow.value, next.state], [true, 'pending'])
+})
+
+test('an instance stays degraded until the nodes vote again, even if they only report a holder', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await open(t, { with: nodes }).acquire('busy', 60_000)
+  await nodes.failNodes(3)
+  await redlock.tryAcquire('free', 5000)
+  await nodes.failNodes(0)
+  await nodes.advance(1000)
+  assert.equal(redlock.stats().degraded, true)
+
+  assert.equal(await redlock.tryAcquire('busy', 5000), null)
+  assert.equal(redlock.stats().degraded, false)
+})
+
+test("a call's signal still cancels its wait after it has moved to the fallback", async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  await nodes.failNodes(3)
+  const controller = new AbortController()
+  outcome(redlock.acquire('key', 60_000))
+  const waiter = outcome(redlock.acquire('key', 5000, { signal: controller.signal }))
+  await nodes.advance(4000)
+
+  controller.abort()
+  await nodes.settled()
+  assert.equal(waiter.error, controller.signal.reason)
 })
