@@ -31,21 +31,18 @@ function fromPage(statement) {
 
 const TABLE = 'CREATE TABLE products (id int PRIMARY KEY, stock int NOT NULL, fence bigint NOT NULL DEFAULT 0)'
 
-/** Sells one item as the page advises for a degraded lock. `adapt` translates a statement and its values for MySQL. */
-async function sellDegraded({ select, change }, id, adapt = (...query) => query) {
-  const read = fromPage('SELECT stock FROM products WHERE id = $1 FOR UPDATE;')
-  const write = fromPage('UPDATE products SET stock = $2, fence = fence + 1 WHERE id = $1;')
+/** Sells one item as the page advises for a degraded lock. `adapt` translates a statement, and the values stay the same. */
+async function sellDegraded({ select, change }, id, adapt = (statement) => statement) {
+  const [, read, write] = page.match(/^## Write without a token[\s\S]*?```sql\n(.*)\n(.*)/m)
+  fromPage('The first takes `[id]`, and the second `[stock, id]`')
 
   await change('BEGIN', [])
-  const [{ stock }] = await select(...adapt(read, [id]))
-  await change(...adapt(write, [id, stock - 1]))
+  const [{ stock }] = await select(adapt(read), [id])
+  await change(adapt(write), [stock - 1, id])
   await change('COMMIT', [])
 }
 
-function toMysql(statement, values) {
-  const positions = statement.match(/(?<=\$)\d/g)
-  return [statement.replaceAll(/\$\d/g, '?'), positions.map((position) => values[position - 1])]
-}
+const toMysql = (statement) => statement.replaceAll(/\$\d/g, '?')
 
 /** `select` resolves with the rows of a statement, and `change` with the number of rows that the client reports. */
 async function createMysqlStore({ select, change }) {
@@ -76,7 +73,7 @@ function importSequelizeSample() {
 const stores = {
   async Postgres(suite) {
     const read = fromPage('UPDATE products SET fence = $1 WHERE id = $2 AND fence <= $1 RETURNING stock')
-    const write = fromPage('UPDATE products SET stock = $3 WHERE id = $2 AND fence = $1')
+    const write = fromPage('UPDATE products SET stock = $1 WHERE id = $2 AND fence = $3')
     const server = await startPostgres()
     suite.after(() => server.stop())
     const db = new Client(server.url)
@@ -87,7 +84,7 @@ const stores = {
     return {
       create: (id, stock) => db.query('INSERT INTO products (id, stock) VALUES ($1, $2)', [id, stock]),
       read: async (id, token) => (await db.query(read, [token, id])).rows[0]?.stock ?? null,
-      write: async (id, token, stock) => (await db.query(write, [token, id, stock])).rowCount === 1,
+      write: async (id, token, stock) => (await db.query(write, [stock, id, token])).rowCount === 1,
       sellDegraded: (id) => sellDegraded({ select: run, change: run }, id),
     }
   },
