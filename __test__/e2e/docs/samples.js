@@ -23,10 +23,21 @@ const installed = {
     'nestjs-cls',
     'reflect-metadata',
     'rxjs',
+    'socket.io',
+    'socket.io-client',
     'typeorm',
     'typeorm-transactional',
   ],
-  'testbed/packages/tools': ['@fastify', '@opentelemetry', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
+  'testbed/packages/tools': [
+    '@fastify',
+    '@mikro-orm',
+    '@opentelemetry',
+    'express-session',
+    'knex',
+    'mysql2',
+    'node-cron',
+    'pg',
+  ],
 }
 
 const sections = ['start', 'guide', 'nestjs', 'recipes', 'operations', 'explanation', 'reference']

@@ -43,6 +43,8 @@ const {
 /** Wider samples scroll sideways on the documentation site. */
 const MAX_COLUMNS = 76
 
+const USES_POSTGRES = /from '(pg|typeorm|@nestjs\/typeorm|@mikro-orm\/core)'/
+
 const samples = readSamples(listPages().filter((page) => page.match(process.env.QUORLOCK_TEST_PAGES ?? '')))
 const withDirective = (...names) => samples.filter(({ directive }) => names.includes(directive))
 const programs = withDirective(undefined, 'redis-down', 'stderr')
@@ -115,7 +117,7 @@ describe('the code samples of the documentation', () => {
   before(async () => {
     workspace = await makeWorkspace()
     assert.deepEqual(workspace.missing, [], 'The samples need these packages, which are not installed.')
-    if (programs.some(({ code }) => /from '(pg|typeorm|@nestjs\/typeorm)'/.test(code))) {
+    if (programs.some(({ code }) => USES_POSTGRES.test(code))) {
       postgres = await require('../../integration/fallback/postgres').startPostgres()
     }
 
@@ -198,7 +200,7 @@ let databases = 0
 /** Gives a sample an empty database with the tables that its page creates, and returns the variables that lead there. */
 async function createDatabase({ url }, { page }) {
   const text = read(page)
-  if (!/from '(pg|typeorm|@nestjs\/typeorm)'/.test(text)) return {}
+  if (!USES_POSTGRES.test(text)) return {}
 
   const { Client } = require('../../integration/fallback/postgres')
   const database = `sample_${++databases}`
