@@ -50,7 +50,7 @@ export const sidebar = [
     'managed-services': 'Managed services',
     production: 'Production checklist',
     scaling: 'Scaling',
-    fallbacks: 'When Redis is down',
+    fallbacks: 'When Redis is down or slow',
     monitoring: 'Monitoring',
     troubleshooting: 'Troubleshooting',
     maintenance: 'Maintenance',
