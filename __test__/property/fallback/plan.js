@@ -39,20 +39,14 @@ function drawVirtualHistory(seed) {
   return { instanceCount, fallback: dice.pick('local', 'redlock'), faults: drawFaults(dice, duration), calls, closing }
 }
 
-/**
- * A history for real servers, which have `fault` once briefly and once for long. No call of it may fail.
- *
- * If the fault `isHidden`, each call has to give up on the nodes by itself. That takes longer, and needs the default wait,
- * so the work is kept short enough for that.
- */
-function drawRealHistory(seed, fault, isHidden) {
+/** A history for real servers, which have `fault` once briefly and once for long. No call of it may fail. */
+function drawRealHistory(seed, fault) {
   const dice = createDice(seed)
   const instanceCount = dice.pick(1, 2)
 
   const faults = []
   let at = 0
-  const long = isHidden ? 16_000 : 7000
-  for (const length of dice.pick([400, long], [long, 400])) {
+  for (const length of dice.pick([400, 7000], [7000, 400])) {
     at += dice.pick(300, 1500)
     faults.push({ at, fault, count: dice.pick(2, 3) })
     at += length
@@ -64,9 +58,33 @@ function drawRealHistory(seed, fault, isHidden) {
     instance: dice.below(instanceCount),
     method: 'withLock',
     ttl: TTLS[1],
-    ...(isHidden ? { options: {}, work: 75 } : { options: { wait: 600_000 } }),
+    options: { wait: 600_000 },
   }))
   return { instanceCount, fallback: 'local', faults, calls, closing: null }
+}
+
+/**
+ * A history for real servers that stay up, but give no votes. Each call has to give up on them by itself, which only one
+ * with the default wait does. A crowd is then half served by the fallback when the fault ends, and new calls arrive.
+ */
+function drawBacklogHistory(seed, fault) {
+  const dice = createDice(seed)
+  const end = 12_500 + dice.below(1000)
+  const faults = [
+    { at: 300, fault, count: dice.pick(2, 3) },
+    { at: end, fault, count: 0 },
+  ]
+
+  const crowdGap = dice.pick(1, 10)
+  const crowd = Array.from({ length: 90 }, (_, index) => ({ at: 500 + index * crowdGap, key: HOT_KEYS[0] }))
+  const later = Array.from({ length: 5 }, (_, index) => ({
+    at: end + 200 + index * 300,
+    key: dice.pick(...HOT_KEYS, `{shop}:free${index}`),
+  }))
+
+  const call = { instance: 0, method: 'withLock', ttl: TTLS[1], options: {}, work: 100 }
+  const calls = [...crowd, ...later].map((arrival) => ({ ...arrival, ...call }))
+  return { instanceCount: 1, fallback: 'local', faults, calls, closing: null }
 }
 
 /** Draws a crowd for one key and steady calls after it. Without those, no new call can notice a recovery. */
@@ -136,4 +154,4 @@ function drawFaults(dice, duration) {
   return faults
 }
 
-module.exports = { drawVirtualHistory, drawRealHistory, MAX_TTL }
+module.exports = { drawVirtualHistory, drawRealHistory, drawBacklogHistory, MAX_TTL }

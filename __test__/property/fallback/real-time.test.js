@@ -12,7 +12,7 @@ const { startCluster } = require('../../faults/fault')
 const { connectAllNodes, Redlock } = require('../../helpers/quorlock')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 const { PATIENT } = require('../../helpers/timeouts')
-const { drawRealHistory, MAX_TTL } = require('./plan')
+const { drawBacklogHistory, drawRealHistory, MAX_TTL } = require('./plan')
 const { play } = require('./play')
 
 const FIRST_SEED = Number(process.env.QUORLOCK_TEST_SEED ?? 1)
@@ -82,7 +82,7 @@ describe('random histories of a FallbackLock on real servers', SIDE_BY_SIDE, () 
     const seed = FIRST_SEED + index
 
     test(`the fallback serves the outage, and only the outage, of nodes that ${name} (seed ${seed})`, async (t) => {
-      const history = drawRealHistory(seed, name, fault.isHidden)
+      const history = fault.isHidden ? drawBacklogHistory(seed, name) : drawRealHistory(seed, name)
       const cluster = await startCluster(t)
       if (fault.keys) await cluster.all('ACL', 'SETUSER', 'default', 'resetkeys', fault.keys)
 

@@ -73,7 +73,9 @@ class Referee {
 
   onCall(call) {
     this.note(`${call.name} begins`)
-    this.#waiters.add(Object.assign(call, { began: this.#world.now(), overtakenCount: 0 }))
+    this.#waiters.add(
+      Object.assign(call, { began: this.#world.now(), reallyBegan: performance.now(), overtakenCount: 0 }),
+    )
   }
 
   onGrant(call, lock) {
@@ -112,7 +114,9 @@ class Referee {
     // A call that has only waited behind one with too long a TTL knows of neither a holder nor an outage.
     const wasBehindLongTtl = error instanceof QuorumUnavailableError && this.#world.mayRefuseTtl(Infinity)
     const isBusy = (error === undefined || error instanceof LockContendedError) && !isForFreeKey(call)
-    const hasWaited = this.#age(call.began) >= getWait(call) - this.#world.slack
+    // On real servers, a wait ends in real time, even if a busy machine slows the world's clock down.
+    const waitedMs = this.#world.isExact ? this.#age(call.began) : performance.now() - call.reallyBegan
+    const hasWaited = waitedMs >= getWait(call) - this.#world.slack
     this.#expect(
       (isBusy || wasBehindLongTtl) && hasWaited,
       `${call.name} fails only if its key is busy for its whole wait`,
