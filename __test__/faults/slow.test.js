@@ -114,6 +114,17 @@ describe('close() beside silent nodes, in virtual time', () => {
     })
   }
 
+  test('close() also waits for the last node, although a quorum has confirmed the releases', async (t) => {
+    const time = useVirtualTime(t)
+    const { nodes, redlock } = await setUp(t, NEVER_DOWN)
+    nodes[0].proxy.toClient.hold()
+    await redlock.withLock(uniqueKey(), 60_000, () => {})
+
+    const closing = outcome(redlock.close())
+    await time.advance(3995)
+    assert.equal(closing.state, 'pending')
+  })
+
   test('close() waits for the last node for at most nodeTimeout, once a quorum has confirmed the releases', async (t) => {
     const time = useVirtualTime(t)
     const { nodes, redlock } = await setUp(t, { options: { nodeTimeout: 2000 } })

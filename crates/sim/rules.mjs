@@ -15,7 +15,7 @@ export const rules = {
     'As long as no server loses keys, a transfer succeeds only if a quorum has its ticket for the whole ttl.',
   ticket_single_use: 'A ticket is redeemed at most once, unless a server gets it back from a snapshot.',
   no_stranger_in_transit:
-    'Nobody else acquires a key between its transfer and the redemption of the ticket, unless a server gets the ticket back from a snapshot.',
+    'Nobody else acquires a key between its transfer and the redemption of the ticket on the servers, unless a server gets the ticket back from a snapshot.',
   ticket_honoured:
     'Without faults, a valid lock can be transferred. The only receiver of a fresh ticket redeems it, also through a short stall or an orderly rollout.',
   job_runs:

@@ -82,6 +82,7 @@ describe('routine maintenance', SIDE_BY_SIDE, () => {
       await lock.release()
 
       const hasFallenBack = await waiter
+      t.diagnostic(`the pause took ${Math.round(pauseMs)} ms`)
       assert.ok(!hasFallenBack || pauseMs > LONGEST_PAUSE_MS, `the waiter fell back in a pause of ${pauseMs} ms`)
     })
   }

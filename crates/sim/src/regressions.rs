@@ -13,10 +13,11 @@ use crate::plan::{Fault, FaultKind, FaultModel, Latency, Op, Plan, Transfer, Tri
 use crate::rng::Rng;
 use crate::scenarios::acquire;
 use crate::scenarios::fairness::contend_with_handovers;
-use crate::simulation::run;
+use crate::simulation::{Outcome, Stats, run};
 
 /// Runs a scenario with three healthy servers and three processes once for each seed, and expects no violation.
-fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) {
+fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) -> Stats {
+    let mut total = Stats::default();
     for seed in 0..seed_count {
         let clock = Clock { ppm: 0, wall: 1_763_000_000_000_000, is_frozen: false };
         let mut plan = Plan {
@@ -61,9 +62,11 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
         arrange(&mut Rng::new(seed, 2), &mut plan, &mut ops);
         plan.ops = ops;
 
-        let violation = run(plan).violation;
+        let Outcome { violation, stats, .. } = run(plan);
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
+        total.add(&stats);
     }
+    total
 }
 
 /// At the end of a history, each process acquires each key once more as a probe. If the workload is still running, the
@@ -95,7 +98,7 @@ fn a_waiter_with_a_larger_limit_than_the_one_ahead_may_have_to_poll() {
 
 /// A receiver presents its ticket at about 500 ms, and is then stalled for 280 ms. At `jump_at`, the clocks of all
 /// servers jump so far that the key expires, and a stranger acquires it.
-fn check_clock_jump_during_transfer(jump_at: Time) {
+fn check_clock_jump_during_transfer(jump_at: Time) -> Stats {
     check_scenario(5, |_, plan, ops| {
         plan.fault_model = FaultModel::BeyondAssumptions;
         plan.heal_at = 5000 * MS;
@@ -107,15 +110,17 @@ fn check_clock_jump_during_transfer(jump_at: Time) {
         let transfer = Transfer { ticket_ttl: Duration::from_secs(2), receivers: vec![acquire(plan, 1, 500 * MS, MS)] };
         let sender = Op { transfer: Some(transfer), ..acquire(plan, 0, MS, MS) };
         *ops = vec![sender, acquire(plan, 2, jump_at + 10 * MS, 10 * MS)];
-    });
+    })
 }
 
 #[test]
 fn a_second_holder_after_the_swap_is_no_stranger_in_transit() {
-    check_clock_jump_during_transfer(600 * MS);
+    let stats = check_clock_jump_during_transfer(600 * MS);
+    assert_eq!((stats.transfers, stats.redemptions), (5, 5));
 }
 
 #[test]
 fn a_ticket_is_not_redeemed_after_a_clock_jump_has_let_a_stranger_in() {
-    check_clock_jump_during_transfer(300 * MS);
+    let stats = check_clock_jump_during_transfer(300 * MS);
+    assert_eq!((stats.transfers, stats.redemptions), (5, 0));
 }
