@@ -150,11 +150,11 @@ export class CircuitBreaker {
    *   a blip, so the breaker only trips: the call takes the waiters for its key along, and those for other keys stay.
    * - **The outage has lasted for three seconds.** The timer has opened the breaker, and the call joins all others.
    * - **There is no lasting outage.** Say that every reply takes 1.2 s, so that a call has got no vote in 6.5 s, while
-   *   the nodes have gone down and up with each reply. Or they are too young for its TTL. The call takes a detour
-   *   alone.
+   *   the nodes have gone down and up with each reply. Or they are too young for its TTL. Only this call moves, to
+   *   the detour for its TTL.
    *
    * @param hasOutlastedBlip whether the call has tried for three seconds or more, and still has some of its wait left.
-   * This tells the third case from the first if slow nodes happen to be down at this moment
+   * For a call with the default wait, this tells the third case from the first, even if slow nodes are down just now
    */
   handleFailure({ key, ttl }: LockRequest, outage: QuorumUnavailableError, hasOutlastedBlip: boolean): Route {
     this.handleNodeChange()

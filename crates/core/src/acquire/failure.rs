@@ -37,8 +37,8 @@ impl Acquisition {
         has_found_outage || (!ahead.sleeps_behind_holder() && self.has_waited_in_silence(Some(ahead), context))
     }
 
-    /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least 90
-    /// % of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder
+    /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least
+    /// 90 % of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder
     /// until then.
     fn has_waited_in_silence(&self, ahead: Option<&Acquisition>, context: &EngineContext) -> bool {
         let age = |since| context.now().saturating_duration_since(since);
