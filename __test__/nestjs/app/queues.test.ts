@@ -227,6 +227,17 @@ test('a BullMQ worker that is paused at the start of shutdown leaves new jobs in
   for (const job of await queue.getCompleted()) assert.equal(job.attemptsMade, 1)
 })
 
+test('the BullMQ recipe shuts down in an application that has not started its worker', async () => {
+  const module = moduleOf({
+    imports: [RedlockModule.forRoot({ nodes: 'memory', logger: false })],
+    providers: [OrderProcessor, { provide: DataSource, useValue: {} }],
+  })
+  const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false })
+  assert.throws(() => app.get(OrderProcessor).worker, /not yet been initialized/)
+
+  await assert.doesNotReject(app.close())
+})
+
 test('the BullMQ recipe processes the jobs of other accounts while one account is locked', async (t) => {
   const { start, openQueue } = await prepareSlowShutdown(t)
   const queue = openQueue(QUEUE)

@@ -49,7 +49,15 @@ export default {
     mock.method(pool, 'end', () => {}) // run-sample.mjs closes the application again, and a pool can end only once
   },
 
-  'room.gateway.ts': async ({ RoomGateway }, { startApp, require }) => {
+  'room.gateway.ts': async ({ RoomGateway }, { startApp, require, nodes }) => {
+    class WorkerModule {}
+    const imports = [require('quorlock/nestjs').RedlockModule.forRoot({ nodes: nodes[0], ...PATIENT })]
+    require('@nestjs/common').Module({ imports, providers: [RoomGateway] })(WorkerModule)
+    const worker = await require('@nestjs/core').NestFactory.createApplicationContext(WorkerModule, {
+      logger: ['error'],
+    })
+    await assert.doesNotReject(worker.close(), 'the gateway closes without a server')
+
     for (const namespace of [undefined, 'chat']) {
       require('@nestjs/websockets').WebSocketGateway({ namespace })(RoomGateway)
       const app = await startApp({ providers: [RoomGateway] }, { listen: true })
