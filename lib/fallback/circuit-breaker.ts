@@ -1,5 +1,6 @@
-// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. The calls for one key
-// wait in the same place and move together, so they keep their order.
+// Decides where the calls for the keys of one partition wait: at the nodes, or at the fallback. When an outage begins
+// or ends, the waiters for one key move together, so they keep their order. But if the nodes have replied too late or
+// refused locks, new calls still try them, and can overtake the waiters in the fallback once the nodes have recovered.
 //
 // This is a circuit breaker (Nygard, "Release It!"), but it follows the engine's view of the nodes instead of counting
 // failed calls. So it also acts while no call arrives, and for calls that are only waiting for a holder.
