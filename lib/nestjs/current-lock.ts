@@ -34,12 +34,26 @@ export function currentLock(): Lock | undefined {
   throw incompatibleCopyError('The current lock', innermost.version)
 }
 
-/** Calls `fn` in an async context in which `currentLock()` returns `lock`. */
-export function runInLockContext<T>(lock: Lock | undefined, fn: () => T, call: Partial<LockCall> = {}): T {
+/**
+ * Calls `fn` in an async context in which `currentLock()` returns `lock`.
+ *
+ * @param callerLocks the locks that enclosed the call, if it was started with {@link runOutsideLockContext}
+ */
+export function runInLockContext<T>(
+  lock: Lock | undefined,
+  fn: () => T,
+  call: Partial<LockCall> = {},
+  callerLocks: readonly EnclosingLock[] = [],
+): T {
   // Drop the locks that have ended. Otherwise the list would grow for ever when each call starts the next one from
   // within its own context.
-  const outer = getEnclosingLocks().filter((enclosing) => enclosing.lock?.isHeld)
+  const outer = [...getEnclosingLocks(), ...callerLocks].filter((enclosing) => enclosing.lock?.isHeld)
   return enclosingLocks.run([{ version: INTERFACE_VERSION, lock, call }, ...outer], fn)
+}
+
+/** Calls `fn` without any enclosing locks. The application's own async context stays as it is. */
+export function runOutsideLockContext<T>(fn: () => T): T {
+  return enclosingLocks.getStore()?.length ? enclosingLocks.run([], fn) : fn()
 }
 
 /** Returns the locks that enclose the running code, innermost first, without those of other versions. */

@@ -4,7 +4,7 @@
 
 import type { LockCall, LockContext } from '../calls/lock-context'
 import type { LockCallback } from '../lock/source'
-import { runInLockContext } from './current-lock'
+import { getEnclosingLocks, runInLockContext, runOutsideLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
 import { sharedState } from './shared-state'
 
@@ -12,6 +12,11 @@ export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext
 
 /**
  * Starts a call whose callback runs in the context of its lock.
+ *
+ * The call itself runs outside its caller's locks, and only the callback gets them back. That is because a lease holds
+ * promises, such as that of its release, and before Node.js 24, a promise holds the async context in which it was
+ * created. Each lock would therefore keep its caller's lock in memory, and a poller that schedules its next round from
+ * within its lock would keep all earlier rounds.
  *
  * @param start starts the call, with a wrapper around `callback`
  */
@@ -25,12 +30,13 @@ export function callWithLockContext<T, Result>(
   if (!isValidCallback(callback) || sharedState.contextMark in callback) return start(callback)
 
   return watchForSelfDeadlock(call, (onGranted) => {
+    const callerLocks = getEnclosingLocks()
     const run: LockCallback<T> = (lock) => {
       onGranted?.()
-      return runInLockContext(lock, () => callback(lock), call)
+      return runInLockContext(lock, () => callback(lock), call, callerLocks)
     }
     Reflect.set(run, sharedState.contextMark, true)
-    return start(run)
+    return runOutsideLockContext(() => start(run))
   })
 }
 

@@ -2,12 +2,18 @@
 // waits for its own caller. `self-deadlock.test.ts` has the same for the decorators.
 
 import { strict as assert } from 'node:assert'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { type TestContext, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import { type Lock, Redlock } from 'quorlock'
 import { currentLock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { TestRedlock } from 'quorlock/testing'
 import { failureOf, freePort, memory, Recorder, start, waitFor } from './support.js'
+
+setFlagsFromString('--expose-gc')
+const collectGarbage: () => void = runInNewContext('gc')
 
 const ttl = 30_000
 
@@ -27,6 +33,11 @@ class Orders {
   async pay(next: () => unknown) {
     return next()
   }
+
+  @WithLock('lock:outbox', { ttl, wait: ttl })
+  async poll(work: Work) {
+    return work(currentLock() as Lock)
+  }
 }
 
 async function startApp(t: TestContext, fallback?: 'local', nodes = memory()) {
@@ -35,6 +46,35 @@ async function startApp(t: TestContext, fallback?: 'local', nodes = memory()) {
   const app = await start(t, { imports, providers: [Orders] })
   const warnings = () => logger.lines.filter((line) => /has waited a second/.test(line))
   return { redlock: app.get(RedlockService), orders: app.get(Orders), warnings }
+}
+
+/**
+ * Runs a poller that schedules each round from within the lock of the one before. The surviving locks are counted where
+ * another round would begin, because even a poller that leaks frees everything once it has stopped.
+ */
+function assertEarlierLocksAreCollected(runRound: (work: Work) => Promise<unknown>) {
+  const rounds = 50
+  const maxSurvivors = 5
+  const locks: WeakRef<Lock>[] = []
+
+  const areFewLeft = () => {
+    collectGarbage()
+    const survivors = locks.filter((lock) => lock.deref()).length
+    assert.ok(survivors <= maxSurvivors, `${survivors} of ${rounds} locks have survived`)
+    return true
+  }
+
+  return new Promise((resolve, reject) => {
+    const poll = () => {
+      if (locks.length === rounds) return resolve(waitFor(areFewLeft, { what: 'the earlier locks are collected' }))
+
+      runRound((lock) => {
+        locks.push(new WeakRef(lock))
+        setTimeout(poll, 1)
+      }).catch(reject)
+    }
+    poll()
+  })
 }
 
 for (const [method, call] of Object.entries(calls)) {
@@ -62,7 +102,24 @@ for (const [method, call] of Object.entries(calls)) {
       assert.equal(error.reentrant, true)
       assert.ok(error.message.includes(`Orders.pay was called from within ${method}(), which holds it`), error.message)
     })
+
+    test(`a poller that schedules its next round in a callback of ${subject} does not keep its earlier locks in memory`, async (t) => {
+      const { redlock } = await startApp(t, fallback)
+      await assertEarlierLocksAreCollected((work) => call(redlock, 'lock:outbox', work))
+    })
   }
+
+  test(`a nested callback of ${method}() keeps the application's async context, and detects a wait for the outer lock`, async (t) => {
+    const { redlock, orders } = await startApp(t)
+    const tenant = new AsyncLocalStorage<string>()
+    const payAgain = () => {
+      assert.equal(tenant.getStore(), 'acme')
+      return orders.pay(() => {})
+    }
+
+    const outer = orders.pay(() => tenant.run('acme', () => call(redlock, 'lock:stock', payAgain)))
+    await assert.rejects(outer, { reentrant: true })
+  })
 
   test(`${method}() logs a warning when it waits for a lock that its own caller holds, and acquires the lock after the release`, async (t) => {
     const { redlock, warnings } = await startApp(t)
@@ -92,6 +149,11 @@ for (const [method, call] of Object.entries(calls)) {
     }
   })
 }
+
+test('a locked method that schedules its own next round does not keep its earlier locks in memory', async (t) => {
+  const { orders } = await startApp(t)
+  await assertEarlierLocksAreCollected((work) => orders.poll(work))
+})
 
 test("the warning about waiting for one's own lock is logged only once for each pair of methods", async (t) => {
   const { redlock, warnings } = await startApp(t)
