@@ -16,10 +16,16 @@ before(async () => {
   built = await buildService(['sessions.ts'])
 })
 
-for (const platform of ['Express', 'Fastify']) {
-  test(`the session lock recipe loses no change on ${platform}, even if handlers fail, clients disconnect or other requests only read`, async (t) => {
+const setups = {
+  Express: { platform: 'Express' },
+  'Express with ids in base64': { platform: 'Express', hasBase64Ids: true },
+  Fastify: { platform: 'Fastify' },
+}
+
+for (const [name, setup] of Object.entries(setups)) {
+  test(`the session lock recipe loses no change on ${name}, even if handlers fail, clients disconnect or other requests only read`, async (t) => {
     const locks = { nodes: cluster.urls, ...PATIENT, wait: 120_000 }
-    const child = new Child(path.join(built, 'sessions.js'), { args: [platform, JSON.stringify(locks)] })
+    const child = new Child(path.join(built, 'sessions.js'), { args: [JSON.stringify({ ...setup, locks })] })
     t.after(() => child.stop())
     const urls = await child.message(Array.isArray, 120_000)
     const [cookie] = (await fetch(`${urls[0]}/add?item=first`)).headers.get('set-cookie').split(';')
@@ -34,6 +40,6 @@ for (const platform of ['Express', 'Fastify']) {
     const items = Array.from({ length: 60 }, (_, i) => `${['stays', 'fails', 'leaves'][i % 3]}-${i}`)
     await Promise.all(items.map(add))
     await add('last', 0) // it waits for the handlers whose clients have left
-    assert.deepEqual((await (await get(0, 'items')).json()).sort(), ['first', ...items, 'last'].sort())
+    assert.deepEqual((await (await get(0, 'items')).json()).sort(), ['gift', 'first', ...items, 'last'].sort())
   })
 }

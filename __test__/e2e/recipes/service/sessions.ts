@@ -1,10 +1,11 @@
 // Two applications that share their sessions, for session.test.js.
 
 import 'reflect-metadata'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Controller, Get, Module, Query, Session, UseInterceptors } from '@nestjs/common'
+import { type CanActivate, Controller, Get, Module, Query, Session, UseGuards, UseInterceptors } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { ExpressAdapter } from '@nestjs/platform-express'
 import { FastifyAdapter } from '@nestjs/platform-fastify'
@@ -13,15 +14,30 @@ import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
 const session = require('express-session')
-const [platform, locks] = process.argv.slice(2)
+const fastifySession = require('@fastify/session')
+const { platform, hasBase64Ids, locks } = JSON.parse(process.argv[2] as string)
 
-const store = new session.MemoryStore()
-const set = store.set.bind(store)
-store.set = (...given: unknown[]) => sleep(5).then(() => set(...given)) // as across a network
+const store = platform === 'Express' ? new session.MemoryStore() : new fastifySession.MemoryStore()
+for (const method of ['set', 'compareAndSet']) {
+  const write = store[method]?.bind(store)
+  if (write) store[method] = (...given: unknown[]) => sleep(5).then(() => write(...given)) // as across a network
+}
+
+/** Such an id ends with `=`, which is escaped in the cookie. */
+const createBase64Id = () => randomBytes(32).toString('base64')
+
+/** Writes to a new session before the interceptor runs, so a reload would lose the gift. */
+const giveWelcomeGift: CanActivate = {
+  canActivate(context) {
+    context.switchToHttp().getRequest().session.items ??= ['gift']
+    return true
+  },
+}
 
 @Controller()
 class Cart {
   @Get('add')
+  @UseGuards(giveWelcomeGift)
   @UseInterceptors(LockSession)
   async add(@Session() cart: { items?: string[] }, @Query('item') item: string, @RequestSignal() end: AbortSignal) {
     cart.items = [...(cart.items ?? []), item]
@@ -38,15 +54,15 @@ class Cart {
 }
 
 async function open() {
-  @Module({ imports: [RedlockModule.forRoot(JSON.parse(locks as string))], controllers: [Cart] })
+  @Module({ imports: [RedlockModule.forRoot(locks)], controllers: [Cart] })
   class App {}
   const adapter = platform === 'Express' ? new ExpressAdapter() : new FastifyAdapter()
   const app = await NestFactory.create(App, adapter, { logger: false })
   const options = { store, secret: 'x'.repeat(32), saveUninitialized: false, cookie: { secure: false } }
   if (adapter instanceof FastifyAdapter) {
     adapter.register(require('@fastify/cookie'))
-    adapter.register(require('@fastify/session'), { ...options, rolling: false })
-  } else app.use(session({ ...options, resave: false }))
+    adapter.register(fastifySession, { ...options, rolling: false })
+  } else app.use(session({ ...options, resave: false, genid: hasBase64Ids ? createBase64Id : undefined }))
   await app.listen(0, '127.0.0.1')
   app.getHttpServer().keepAliveTimeout = 0 // else it may close a connection just when the client uses it again
   return app.getUrl()
