@@ -1,5 +1,5 @@
 // The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
-// surrounding transaction commits or a returned stream ends.
+// surrounding transaction commits.
 //
 // It works by wrapping the user's callback in one that lasts until `release` is called. To the source this is an
 // ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon

@@ -46,9 +46,11 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  *
  * **Begin and commit your transaction inside the method,** or the lock ends before the commit and the next caller reads
  * the old data. Nest runs every interceptor outside the lock, so a transaction that an interceptor or the caller has
- * begun is not covered. For that case, and for a method that returns a stream, there is the option `deferRelease`.
- * Without it, the call rejects with a `TypeError` if the method returns an Observable, a generator or a function, whose
- * work would only begin after the release.
+ * begun is not covered. For that case, there is the option `deferRelease`.
+ *
+ * Finish all other work inside the method too: read a stream to its end, and await an Observable with
+ * `lastValueFrom()`. By default, the call rejects with a `TypeError` if the method returns an Observable, a generator or
+ * a function, whose work would only begin after the release.
  *
  * The method uses the Redlock of the application that created its object, or else that of the only running application.
  * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. Without a Redlock, the method

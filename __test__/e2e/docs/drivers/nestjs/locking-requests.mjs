@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { get } from 'node:http'
 import { createRequire } from 'node:module'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
@@ -139,10 +141,20 @@ export default {
     const { app, redlock, request } = await serve({ controllers: [ExportController] }, tools)
     assert.equal(await readAfterWait(redlock, 'lock:export', () => request('export', 'GET')), 'id,total\n1,25\n')
 
-    const file = await app.get(ExportController).download()
-    assert.ok(await redlock.isLocked('lock:export'), 'the lock outlasts the method')
-    await file.getStream().toArray()
-    await waitFor(() => redlock.stats().held === 0)
+    // A client leaves while its request waits. The request still gets its turn, and must pass the key on.
+    const holder = await redlock.acquire('lock:export', 60_000)
+    const client = get(`${await app.getUrl()}/export`).on('error', () => {})
+    const [, response] = await once(app.getHttpServer(), 'request')
+    await waitFor(() => redlock.stats().waiting === 1)
+    client.destroy()
+    await once(response, 'close')
+    await holder.release()
+    await redlock.withLock('lock:export', 60_000, () => {}, { wait: 20_000 })
+
+    // Depending on its version, Nest neither reads nor destroys the result of a request that was given up.
+    const unread = await app.get(ExportController).download()
+    assert.equal(await redlock.isLocked('lock:export'), false, 'a result that nobody reads does not keep the key')
+    assert.equal(unread.getHeaders().length, 'id,total\n1,25\n'.length, 'all rows were read under the lock')
   },
 
   'lock-cart.interceptor.ts': async ({ LockCart }, tools) => {
