@@ -37,7 +37,8 @@ export function currentLock(): Lock | undefined {
 /**
  * Calls `fn` in an async context in which `currentLock()` returns `lock`.
  *
- * @param callerLocks the locks that enclosed the call, if it was started with {@link runOutsideLockContext}
+ * @param callerLocks the locks that {@link runOutsideLockContext} has hidden from the call. They join those of the
+ * running code, which has its own in a batch, or in a subclass that wraps the callback
  */
 export function runInLockContext<T>(
   lock: Lock | undefined,
@@ -45,10 +46,12 @@ export function runInLockContext<T>(
   call: Partial<LockCall> = {},
   callerLocks: readonly EnclosingLock[] = [],
 ): T {
-  // Drop the locks that have ended. Otherwise the list would grow for ever when each call starts the next one from
-  // within its own context.
-  const outer = [...getEnclosingLocks(), ...callerLocks].filter((enclosing) => enclosing.lock?.isHeld)
-  return enclosingLocks.run([{ version: INTERFACE_VERSION, lock, call }, ...outer], fn)
+  // Of a holder's options, self-deadlock.ts reads only `shared`. Others, such as the signal of `AbortSignal.timeout()`,
+  // can hold the caller's async context, and with it the caller's lock.
+  const options = { shared: call.options?.shared }
+  const innermost = { version: INTERFACE_VERSION, lock, call: { ...call, options } }
+
+  return enclosingLocks.run([innermost, ...getEnclosingLocks(), ...callerLocks.filter(isHeld)], fn)
 }
 
 /** Calls `fn` without any enclosing locks. The application's own async context stays as it is. */
@@ -56,7 +59,14 @@ export function runOutsideLockContext<T>(fn: () => T): T {
   return enclosingLocks.getStore()?.length ? enclosingLocks.run([], fn) : fn()
 }
 
-/** Returns the locks that enclose the running code, innermost first, without those of other versions. */
+/**
+ * Returns the locks that enclose the running code, innermost first, without those of other versions. It also leaves out
+ * the locks that have ended, which would pile up when each call starts the next one from within its own context.
+ */
 export function getEnclosingLocks(): readonly EnclosingLock[] {
-  return enclosingLocks.getStore()?.filter(({ version }) => version === INTERFACE_VERSION) ?? []
+  return enclosingLocks.getStore()?.filter((entry) => entry.version === INTERFACE_VERSION && isHeld(entry)) ?? []
+}
+
+function isHeld({ lock }: EnclosingLock): boolean {
+  return lock?.isHeld ?? false
 }

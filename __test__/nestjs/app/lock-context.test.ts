@@ -155,6 +155,32 @@ test('a locked method that schedules its own next round does not keep its earlie
   await assertEarlierLocksAreCollected((work) => orders.poll(work))
 })
 
+test("a poller does not keep its earlier locks in memory through a call's options", async (t) => {
+  const { redlock } = await startApp(t)
+  await assertEarlierLocksAreCollected((work) => {
+    // Like the timer of AbortSignal.timeout(), this listener holds the async context, but it sets no deadline.
+    const { signal } = new AbortController()
+    signal.addEventListener(
+      'abort',
+      AsyncLocalStorage.bind(() => {}),
+    )
+    return redlock.withLock('lock:outbox', ttl, work, { signal })
+  })
+})
+
+// The stack trace of the abort's reason holds the functions that have called the callback.
+test('a leader that steps down in each round does not keep its earlier locks in memory', async (t) => {
+  const { redlock } = await startApp(t)
+  await assertEarlierLocksAreCollected((work) => {
+    const campaign = new AbortController()
+    const lead = (lock: Lock) => {
+      campaign.abort()
+      work(lock)
+    }
+    return redlock.runAsLeader('lock:outbox', ttl, lead, { signal: campaign.signal })
+  })
+})
+
 test("the warning about waiting for one's own lock is logged only once for each pair of methods", async (t) => {
   const { redlock, warnings } = await startApp(t)
   const callbacks = [() => 'ship', () => 'archive']
