@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
+import { startMariadb } from '../../../recipes/mariadb.js'
 
 /** Starts an application with a database. With `transactional`, it sets up typeorm-transactional, too. */
 async function startShop({ startApp, require }, providers, { transactional = false } = {}) {
@@ -35,6 +36,34 @@ async function assertLockedUntilCommit(db, orm, takeBook, query) {
         await query(tx, 'SELECT pg_sleep(0.1)') // if the lock had ended, the next buyer would get in now
       }),
     )
+  }
+}
+
+/** Five transactions read from MariaDB, as if to learn the key, and then try to buy the last book. */
+async function countSalesAfterRead(knex, takeBook, options) {
+  await knex('sales').delete()
+  await knex('books').update({ stock: 1 })
+
+  const transactions = await Promise.all(Array.from({ length: 5 }, () => knex.transaction(options)))
+  for (const tx of transactions) await tx('books').first()
+  for (const tx of transactions) {
+    await takeBook(tx, 'novel').catch((error) => assert.equal(error.message, 'sold out'))
+    await tx.commit()
+  }
+  return (await knex('sales')).length
+}
+
+async function assertMariadbNeedsReadCommitted(takeBook, { require }) {
+  const server = await startMariadb()
+  const knex = require('knex')({ client: 'mysql2', connection: { uri: server.url } })
+  try {
+    await knex.raw("CREATE TABLE books AS SELECT 'novel' AS id, 1 AS stock")
+    await knex.raw('CREATE TABLE sales (book text)')
+
+    assert.equal(await countSalesAfterRead(knex, takeBook, { isolationLevel: 'read committed' }), 1)
+    assert.equal(await countSalesAfterRead(knex, takeBook, {}), 5, 'the default isolation level oversells')
+  } finally {
+    await server.stop()
   }
 }
 
@@ -84,5 +113,6 @@ export default {
       (tx) => takeBook(tx, 'novel'),
       (tx, sql) => tx.raw(sql),
     )
+    await assertMariadbNeedsReadCommitted(takeBook, tools)
   },
 }
