@@ -48,9 +48,9 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  * the old data. Nest runs every interceptor outside the lock, so a transaction that an interceptor or the caller has
  * begun is not covered. For that case, there is the option `deferRelease`.
  *
- * Finish all other work inside the method too: read a stream to its end, and await an Observable with
- * `lastValueFrom()`. By default, the call rejects with a `TypeError` if the method returns an Observable, a generator or
- * a function, whose work would only begin after the release.
+ * If the work is a stream, read it to its end inside the method, and await an Observable with `lastValueFrom()`. By
+ * default, the call rejects with a `TypeError` if the method returns an Observable, a generator or a function, whose
+ * work would only begin after the release.
  *
  * The method uses the Redlock of the application that created its object, or else that of the only running application.
  * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. Without a Redlock, the method
