@@ -17,9 +17,10 @@ before(async () => {
 })
 
 const setups = {
-  Express: { platform: 'Express' },
-  'Express with ids in base64': { platform: 'Express', hasBase64Ids: true },
-  Fastify: { platform: 'Fastify' },
+  Express: { library: 'express-session' },
+  'Express with ids in base64': { library: 'express-session', hasBase64Ids: true },
+  Fastify: { library: '@fastify/session' },
+  '@fastify/session 11.0 with ids in base64': { library: '@fastify/session-11.0', hasBase64Ids: true },
 }
 
 for (const [name, setup] of Object.entries(setups)) {

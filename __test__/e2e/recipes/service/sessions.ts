@@ -13,18 +13,17 @@ import { RedlockModule, RequestSignal } from 'quorlock/nestjs'
 import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
-const session = require('express-session')
-const fastifySession = require('@fastify/session')
-const { platform, hasBase64Ids, locks } = JSON.parse(process.argv[2] as string)
+const { library, hasBase64Ids, locks } = JSON.parse(process.argv[2] as string)
+const session = require(library)
 
-const store = platform === 'Express' ? new session.MemoryStore() : new fastifySession.MemoryStore()
+const store = new session.MemoryStore()
 for (const method of ['set', 'compareAndSet']) {
   const write = store[method]?.bind(store)
   if (write) store[method] = (...given: unknown[]) => sleep(5).then(() => write(...given)) // as across a network
 }
 
-/** Such an id ends with `=`, which is escaped in the cookie. */
-const createBase64Id = () => randomBytes(32).toString('base64')
+/** An id in base64 ends with `=`, which Express escapes in the cookie, and Fastify does not. */
+const createId = hasBase64Ids ? () => randomBytes(32).toString('base64') : undefined
 
 /** Writes to a new session before the interceptor runs, so a reload would lose the gift. */
 const giveWelcomeGift: CanActivate = {
@@ -56,13 +55,13 @@ class Cart {
 async function open() {
   @Module({ imports: [RedlockModule.forRoot(locks)], controllers: [Cart] })
   class App {}
-  const adapter = platform === 'Express' ? new ExpressAdapter() : new FastifyAdapter()
+  const adapter = library === 'express-session' ? new ExpressAdapter() : new FastifyAdapter()
   const app = await NestFactory.create(App, adapter, { logger: false })
   const options = { store, secret: 'x'.repeat(32), saveUninitialized: false, cookie: { secure: false } }
   if (adapter instanceof FastifyAdapter) {
     adapter.register(require('@fastify/cookie'))
-    adapter.register(fastifySession, { ...options, rolling: false })
-  } else app.use(session({ ...options, resave: false, genid: hasBase64Ids ? createBase64Id : undefined }))
+    adapter.register(session, { ...options, rolling: false, idGenerator: createId })
+  } else app.use(session({ ...options, resave: false, genid: createId }))
   await app.listen(0, '127.0.0.1')
   app.getHttpServer().keepAliveTimeout = 0 // else it may close a connection just when the client uses it again
   return app.getUrl()
