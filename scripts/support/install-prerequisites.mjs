@@ -138,7 +138,7 @@ function assertNoMysql() {
   throw new SetupError(
     `MariaDB 10.6 is needed and was not found, and beside ${mysqld} it is not installed from here: that may replace it.\n` +
       '  Put the folder of a mariadbd on the PATH (that of an archive from mariadb.org will do), or do without:\n' +
-      '  only the tests of __test__/e2e/recipes need it.',
+      '  only some tests of __test__/e2e need it.',
   )
 }
 
