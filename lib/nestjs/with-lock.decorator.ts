@@ -46,11 +46,11 @@ export type UnspecifiedMethod = (...args: AnyArgs) => Promise<never>
  *
  * **Begin and commit your transaction inside the method,** or the lock ends before the commit and the next caller reads
  * the old data. Nest runs every interceptor outside the lock, so a transaction that an interceptor or the caller has
- * begun is not covered. For that case, there is the option `deferRelease`.
+ * begun is not covered. For that case, there is the option `deferRelease`. Without it, the call rejects with a
+ * `TypeError` if the method returns an Observable, a generator or a function, whose work would only begin after the
+ * release.
  *
- * If the work is a stream, read it to its end inside the method, and await an Observable with `lastValueFrom()`. By
- * default, the call rejects with a `TypeError` if the method returns an Observable, a generator or a function, whose
- * work would only begin after the release.
+ * If the work of a stream or an Observable needs the lock, read it to its end inside the method, and return the data.
  *
  * The method uses the Redlock of the application that created its object, or else that of the only running application.
  * In unit tests, set {@link WithLock.enabled} to false, or mock {@link RedlockService}. Without a Redlock, the method
