@@ -185,6 +185,25 @@ describe('quorlock doctor', { concurrency: 2 }, () => {
     assert.equal(code, 1)
   })
 
+  test('doctor says that locks are granted if each reply to its test lock takes 600 ms', async (t) => {
+    const { ports } = await startCluster(t, 1)
+    const proxy = await TcpProxy.start(ports[0])
+    t.after(() => proxy.stop())
+
+    // Only the test lock is delayed, so that a slow machine does not also run into the timeout of the handshake.
+    let delayedCount = 0
+    proxy.toServer.corrupt((request) => {
+      const isTestLock = /:quorlock:probe:[0-9a-f]{16}/.test(request)
+      if (isTestLock) delayedCount += 1
+      proxy.toClient.delay(isTestLock ? 600 : 0)
+      return request
+    })
+
+    const { stdout } = await quorlock([proxy.url], 'doctor')
+    assert.match(stdout, /^Locks are granted/)
+    assert.ok(delayedCount > 0)
+  })
+
   test('doctor does not take two restarted servers for new ones while the third is down', async (t) => {
     const { urls, servers } = await startCluster(t)
     const redlock = await connectAllNodes(t, urls)
