@@ -28,12 +28,14 @@ const { freePort } = require('../../testbed/ports')
 const {
   connectAllNodes,
   getLeftoverKeys,
+  hasNoLeftoverKeys,
   createRedlock,
   uniqueKey,
   QuorumUnavailableError,
 } = require('../helpers/quorlock')
-const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
+const { getStateAfter, sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
+const { useVirtualTime } = require('../helpers/virtual-time')
 
 /** The client may time out while it waits for an answer or while it connects again. */
 const LATE = ['TIMEOUT', 'CONNECT']
@@ -172,19 +174,31 @@ describe('a frozen node executes old requests when it resumes', SIDE_BY_SIDE, ()
   })
 })
 
-// This test keeps the event loop busy, so it must not run concurrently with others.
+// This test keeps the event loop busy and uses virtual time, so it must not run concurrently with others.
 test('close() waits until a briefly frozen node has executed all releases', async (t) => {
+  // close() gives the nodes four seconds, which on a slow machine would not be enough in real time.
+  const time = useVirtualTime(t)
   const { servers, urls } = await startCluster(t)
-  const redlock = await connectAllNodes(t, urls, { nodeTimeout: 60_000, wait: 60_000 })
+  const [frozen, ...others] = servers
+  const redlock = await connectAllNodes(t, urls, { nodeTimeout: 60_000, wait: 60_000, maxTtl: 600_000 })
+
   // These locks need so many releases that the socket's buffers are full while the server does not read.
   const key = uniqueKey().padEnd(500, '-')
-  await Promise.all(Array.from({ length: 20_000 }, (_, i) => redlock.acquire(`${key}${i}`, 60_000)))
-  servers[0].pause()
+  const locks = await Promise.all(Array.from({ length: 20_000 }, (_, i) => redlock.acquire(`${key}${i}`, 600_000)))
+
+  frozen.pause()
   const closed = redlock.close({ timeout: 0 })
-  await sleep(100) // The server stays frozen while close() sends the releases.
-  servers[0].resume()
+  await time.advance(1)
+  await waitFor(() => hasNoLeftoverKeys(others), { deadline: 60_000, every: 100 })
+  await Promise.all(locks.map((lock) => lock.release())) // waits for the quorum's replies to close()'s releases
+  await time.advance(1000)
+  const stateWhileFrozen = await getStateAfter(0, closed)
+
+  frozen.resume()
+  assert.equal(stateWhileFrozen, 'pending')
+  while ((await getStateAfter(50, closed)) === 'pending') await time.advance(2)
   await closed
-  assert.deepEqual(await getLeftoverKeys(servers[0]), [])
+  assert.deepEqual(await getLeftoverKeys(frozen), [])
 })
 
 describe('a service starts before its nodes', SIDE_BY_SIDE, () => {
