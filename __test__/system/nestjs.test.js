@@ -16,6 +16,9 @@ const { PATIENT } = require('../helpers/timeouts')
 const MAIN = path.join(__dirname, 'shop', 'dist', 'main.js')
 const STOCK = 10
 
+/** An order that wrongly gets past the lock would wait for the paused warehouse for ever. */
+const ORDER_TIMEOUT_MS = 60_000
+
 /**
  * Starts the system that the shops protect. It has `STOCK` of each item, and reserves one whenever it is told to. After
  * `pause()`, it answers nothing until `resume()`, which keeps an order inside its lock.
@@ -49,7 +52,11 @@ async function startShop(t, settings) {
   const url = await child.message(undefined, 120_000)
 
   const order = async (route, item) => {
-    const response = await fetch(`${url}/${route}/${item}`, { method: 'POST', headers: { connection: 'close' } })
+    const response = await fetch(`${url}/${route}/${item}`, {
+      method: 'POST',
+      headers: { connection: 'close' },
+      signal: AbortSignal.timeout(ORDER_TIMEOUT_MS),
+    })
     await response.text()
     return response.status
   }
