@@ -21,6 +21,16 @@ function createBreaker(t) {
   return { nodes, breaker }
 }
 
+/** A breaker whose quorum depends on `nodes[1]`, which is still connecting. */
+function createUndecidedBreaker(t) {
+  const time = open(t)
+  const { source, settings } = time[PARTS]()
+  const nodes = ['up', 'connecting', 'down'].map((state) => ({ name: state, state }))
+  const partition = { hasQuorum: false, stats: () => ({ nodes, quorum: 2, hasQuorum: false }) }
+  const breaker = new CircuitBreaker(source, partition, settings.clock)
+  return { time, nodes, breaker }
+}
+
 /** A call that never gets its lock. It resolves when it has to move. */
 function waitOn(route) {
   const waitForWithdrawal = ({ signal }) =>
@@ -89,11 +99,7 @@ test('the whole of a backlog returns after a grant, and so does the next backlog
 })
 
 test('waiters stay at the nodes while one that is still connecting can complete the quorum', async (t) => {
-  const time = open(t)
-  const { source, settings } = time[PARTS]()
-  const nodes = ['up', 'connecting', 'down'].map((state) => ({ name: state, state }))
-  const partition = { hasQuorum: false, stats: () => ({ nodes, quorum: 2, hasQuorum: false }) }
-  const breaker = new CircuitBreaker(source, partition, settings.clock)
+  const { time, nodes, breaker } = createUndecidedBreaker(t)
   const waiter = waitOn(breaker.chooseRoute('key'))
   await time.advance(10_000)
   assert.equal(waiter.state, 'pending')
@@ -101,6 +107,16 @@ test('waiters stay at the nodes while one that is still connecting can complete 
   nodes[1].state = 'down'
   breaker.handleNodeChange()
   await time.advance(3000)
+  assert.deepEqual([waiter.state, breaker.isOut], ['resolved', true])
+})
+
+test('waiters move to the fallback if a node that was still connecting fails without an event', async (t) => {
+  const { time, nodes, breaker } = createUndecidedBreaker(t)
+  const waiter = waitOn(breaker.chooseRoute('key'))
+  await time.advance(10_000)
+
+  nodes[1].state = 'down'
+  await time.advance(3500)
   assert.deepEqual([waiter.state, breaker.isOut], ['resolved', true])
 })
 

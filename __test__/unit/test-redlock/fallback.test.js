@@ -244,6 +244,24 @@ test('a call finds a quorum that came back without an event, and the next blip i
   assert.equal(waiter.state, 'pending')
 })
 
+test('after a rolling restart, a backlog returns from the fallback once the nodes are old enough for its TTL', async (t) => {
+  const { nodes, redlock } = openWithFallback(t, 'local')
+  for (const node of [0, 1, 2]) {
+    await nodes.restartNode(node)
+    await nodes.advance(24_000)
+  }
+
+  const [holder, waiter] = [0, 1].map(() => outcome(redlock.acquire('busy', 60_000)))
+  await nodes.advance(10_000)
+  assert.deepEqual([holder.value.degraded, waiter.state], [true, 'pending'])
+
+  // No further call arrives, whose grant could show that the nodes are back.
+  await nodes.advance(10_000)
+  await holder.value.release()
+  await nodes.settled()
+  assert.equal(waiter.value.degraded, false)
+})
+
 test('a waiter sits out a restart of the only server that takes 1.5 s, but not one of 2.5 s', async (t) => {
   for (const [awayMs, state] of [
     [1500, 'pending'],
