@@ -9,7 +9,7 @@ async function startShop({ startApp, require }, providers, { transactional = fal
 
   if (transactional) {
     const library = require('typeorm-transactional')
-    library.initializeTransactionalContext({ storageDriver: library.StorageDriver.ASYNC_LOCAL_STORAGE })
+    library.initializeTransactionalContext()
     library.addTransactionalDataSource(db)
   }
   const app = await startApp({ providers: [{ provide: DataSource, useValue: db }, ...providers] })
