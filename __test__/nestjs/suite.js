@@ -40,6 +40,14 @@ const filter = process.env.QUORLOCK_TEST_NEST_FILES
 const files = fs.readdirSync(sources).filter((name) => name.endsWith('.test.ts') && new RegExp(filter ?? '').test(name))
 assert.ok(files.length > 0, `QUORLOCK_TEST_NEST_FILES matches no test file in ${sources}`)
 
+/**
+ * This file runs once for each storage driver of typeorm-transactional, whose default is cls-hooked. Each run needs a
+ * process of its own, because a second `initializeTransactionalContext()` silently keeps the first driver.
+ */
+const TRANSACTIONS_FILE = 'transactions.test.ts'
+const storageDrivers = files.includes(TRANSACTIONS_FILE) ? ['default', 'ASYNC_LOCAL_STORAGE'] : []
+const sharedFiles = files.filter((file) => file !== TRANSACTIONS_FILE)
+
 const toCompiledName = (file) => file.replace(/\.ts$/, '.js')
 
 function suite(version) {
@@ -73,23 +81,32 @@ function suite(version) {
 
       // The test of the first file starts all processes, and each test then waits for the one that runs its file.
       let runs
-      for (const [index, file] of files.entries()) {
+      for (const [index, file] of sharedFiles.entries()) {
         test(`the tests in ${file} pass on ${project}`, async () => {
           runs ??= splitFiles().map((share, part) => runFiles(share, { folder, version, type, part }))
           assertPassed(file, await runs[index % PROCESSES])
         })
       }
+
+      describe(`the tests in ${TRANSACTIONS_FILE} on ${project}`, { concurrency: true }, () => {
+        for (const driver of storageDrivers) {
+          test(`they pass with the ${driver} driver of typeorm-transactional`, async () => {
+            const run = await runFiles([TRANSACTIONS_FILE], { folder, version, type, part: driver, driver })
+            assertPassed(TRANSACTIONS_FILE, run)
+          })
+        }
+      })
     }
   })
 }
 
 function splitFiles() {
-  const length = Math.min(PROCESSES, files.length)
-  return Array.from({ length }, (_, part) => files.filter((_, index) => index % PROCESSES === part))
+  const length = Math.min(PROCESSES, sharedFiles.length)
+  return Array.from({ length }, (_, part) => sharedFiles.filter((_, index) => index % PROCESSES === part))
 }
 
 /** Runs the files in one process. Resolves with the results of their tests, and with the error if the process failed. */
-async function runFiles(share, { folder, version, type, part }) {
+async function runFiles(share, { folder, version, type, part, driver }) {
   const main = path.join(folder, type, 'built', `part-${part}.js`)
   const load = type === 'module' ? (name) => `import './${name}'\n` : (name) => `require('./${name}')\n`
   fs.writeFileSync(main, share.map(toCompiledName).map(load).join(''))
@@ -104,7 +121,11 @@ async function runFiles(share, { folder, version, type, part }) {
     ...[`--test-reporter=${require.resolve('./results-reporter')}`, `--test-reporter-destination=${resultsFile}`],
     main,
   ]
-  const env = { QUORLOCK_TEST_TESTBED: path.join(__dirname, '../../testbed'), QUORLOCK_TEST_NEST: String(version) }
+  const env = {
+    QUORLOCK_TEST_TESTBED: path.join(__dirname, '../../testbed'),
+    QUORLOCK_TEST_NEST: String(version),
+    QUORLOCK_TEST_STORAGE_DRIVER: driver,
+  }
 
   let error
   try {

@@ -3,6 +3,7 @@
 // Pending work and timers must not keep objects alive that nobody needs any more.
 
 const assert = require('node:assert/strict')
+const { AsyncLocalStorage } = require('node:async_hooks')
 const { once } = require('node:events')
 const { createServer } = require('node:net')
 const { test } = require('node:test')
@@ -68,4 +69,25 @@ test('the logger of RedlockModule does not keep a logged error from being garbag
 
   assert.ok(await isCollected(reference))
   assert.match(warnings.join('\n'), /^a call got no lock: /)
+})
+
+test('a batch function that is still in use keeps neither the items nor the results of earlier batches', async (t) => {
+  const call = createRedlock(t, 'memory').batch(uniqueKey(), 60_000, (items) => items)
+  const reference = await call({}).then((item) => new WeakRef(item))
+
+  assert.ok(await isCollected(reference))
+  assert.equal(await call('next'), 'next')
+})
+
+test('the async context of an unreferenced batch function is garbage-collected while its Redlock lives on', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const storage = new AsyncLocalStorage()
+  const createAndDrop = async () => {
+    const store = {}
+    const call = storage.run(store, () => redlock.batch(uniqueKey(), 60_000, (items) => items))
+    await call()
+    return new WeakRef(store)
+  }
+
+  assert.ok(await isCollected(await createAndDrop()))
 })

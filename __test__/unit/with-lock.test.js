@@ -2,6 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
+const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const { EventEmitter, once } = require('node:events')
 const { join } = require('node:path')
 const { PassThrough, Readable, Writable } = require('node:stream')
@@ -21,6 +22,21 @@ test('if the lock expires before the callback starts, withLock() acquires it aga
   assert.equal(await runWithLockAfter(t, () => blockEventLoop(2100), { wait: 60_000 }), true)
   const late = runWithLockAfter(t, () => blockEventLoop(2100), { wait: 0 })
   await assert.rejects(late, { code: 'ERR_QUORUM_UNAVAILABLE', message: /lost before the callback could start/ })
+})
+
+test('batch() does not call its function if the lock expires before the function starts', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const fn = t.mock.fn((items) => items)
+
+  // Subscribers hear of the grant just before the batch is formed, so this microtask comes before the function's.
+  const blockSoon = () => queueMicrotask(() => blockEventLoop(2100))
+  subscribe('quorlock:acquire', blockSoon)
+  t.after(() => unsubscribe('quorlock:acquire', blockSoon))
+  redlock.on('lost', () => {}) // instead of a warning
+
+  const call = redlock.batch(uniqueKey(), 2000, fn, { renew: false })
+  await assert.rejects(call(), { code: 'ERR_QUORUM_UNAVAILABLE', message: /lost before the callback could start/ })
+  assert.equal(fn.mock.callCount(), 0)
 })
 
 test('withLock() does not run the callback if the signal aborts just after the lock is granted', async (t) => {

@@ -28,7 +28,7 @@ import type {
   WithLockOptions,
 } from '../types'
 import { acquire, tryAcquire } from './acquire'
-import { type BatchCallback, createBatch } from './batch'
+import { type BatchCallback, type BatchHost, createBatch } from './batch'
 import type { CallContext } from './context'
 import { createLock } from './create-lock'
 import { Campaigns } from './leader-election'
@@ -271,6 +271,10 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * Each caller waits as it would in `withLock`. The first to acquire the lock also serves the other callers of this
    * function that are waiting for the key, while those that arrive later form the next batch.
    *
+   * **Call the returned function before you begin a transaction.** `fn` runs outside its callers' transactions, so it
+   * needs a database connection of its own. If the waiting callers hold all connections of the pool, or one has written
+   * a row that `fn` writes too, they and `fn` wait for each other.
+   *
    * Batching pays off when one request to a slow service can handle many items, or when all callers want the same
    * thing, such as a new access token: `(callers) => callers.map(() => token)`. In the second case, first check whether
    * another process has fetched the token already. If `fn` handles its items one by one, `withLock` is just as fast,
@@ -306,15 +310,16 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     validateCallback(fn)
     const caller = { redlock: this, where: 'batch()' }
 
-    // A subclass that overrides `withLock()` must not see these calls as the user's.
-    const lockForCaller = <T>(key: string, ttl: number, serve: LockCallback<T>, options: WithLockOptions) =>
-      this.#withLock('withLock', { ...caller, key, options }, ttl, serve) as Promise<T>
+    const host: BatchHost<Lock> = {
+      // A subclass that overrides `withLock()` must not see these calls as the user's.
+      withLock: <T>(key: string, ttl: number, serve: LockCallback<T>, options: WithLockOptions) =>
+        this.#withLock('withLock', { ...caller, key, options }, ttl, serve) as Promise<T>,
 
-    // Each caller waits in its own async context, but `fn` runs in that of `batch()`, and needs the lock added there.
-    const serve: BatchCallback<Lock, Item, Result> = (items, lock) =>
-      this[LOCK_CONTEXT].run(lock, () => fn(items, lock as LockOf<Fencing>), { ...caller, key: lock.key, options })
+      // Each caller waits in its own async context, but `fn` runs in that of `batch()`, and needs the lock added there.
+      runInLockContext: (lock, run) => this[LOCK_CONTEXT].run(lock, run, { ...caller, key: lock.key, options }),
+    }
 
-    return createBatch(this.#context.settings, lockForCaller, { key, ttl, fn: serve, options })
+    return createBatch(this.#context.settings, host, { key, ttl, fn: fn as BatchCallback<Lock, Item, Result>, options })
   }
 
   /**

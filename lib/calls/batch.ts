@@ -4,14 +4,15 @@
 // lock serves all who are waiting for the same key: it cancels their `withLock()` calls, runs the user's callback once
 // with all their items, and settles each caller's promise with the corresponding result.
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { isNativeError } from 'node:util/types'
 import { invalidArgValue } from '../errors/arguments'
+import { lostBeforeUseError } from '../errors/messages'
 import { validateAbortSignal, validateKnownOptions, validateObject } from '../errors/validate'
 import { LockHandle } from '../lock/handle'
 import { validateKey } from '../options/keys'
 import { DEFAULT_BATCH_SIZE, parseRequest, type Settings } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
+import { captureAsyncContext } from '../runtime/async-context'
 import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 
 const CALLER_OPTIONS = ['wait', 'signal']
@@ -41,6 +42,16 @@ interface BatchArguments<L, Item, Result> {
   options: BatchOptions | undefined
 }
 
+/** What a batch needs from its instance. */
+export interface BatchHost<L> {
+  withLock<T>(key: string, ttl: number, fn: (lock: L) => Promise<T>, options: WithLockOptions): Promise<T>
+  /** Adds the lock to the async context of `fn`, if the instance tracks its locks there. */
+  runInLockContext<T>(lock: L, fn: () => T): T
+}
+
+/** Runs the user's callback for one batch, and resolves with an outcome for each item. */
+type BatchRunner<L, Item, Result> = (items: readonly Item[], lock: L) => Promise<Outcome<Result>[]>
+
 /** One call of the batch function. */
 interface Caller<Item, Result> {
   readonly key: string
@@ -65,14 +76,10 @@ export class ServedByBatch extends Error {
   }
 }
 
-/**
- * Validates the arguments of `batch()`, and returns the function that callers use.
- *
- * @param withLock the method of the instance, bound to it
- */
+/** Validates the arguments of `batch()`, and returns the function that callers use. */
 export function createBatch<L extends Lock, Item, Result>(
   settings: Settings,
-  withLock: <T>(key: string, ttl: number, fn: (lock: L) => Promise<T>, options: WithLockOptions) => Promise<T>,
+  host: BatchHost<L>,
   { key, ttl, fn, options }: BatchArguments<L, Item, Result>,
 ): BatchFunction<Item, Result> {
   if (typeof key !== 'function') validateKey(key)
@@ -82,25 +89,42 @@ export function createBatch<L extends Lock, Item, Result>(
   const { max = DEFAULT_BATCH_SIZE, ...lockOptions } = options ?? {}
 
   return createBatchFunction<L, Item, Result>(
-    (itemKey, callback, callerOptions) => withLock(itemKey, ttl, callback, { ...lockOptions, ...callerOptions }),
+    (itemKey, callback, callerOptions) => host.withLock(itemKey, ttl, callback, { ...lockOptions, ...callerOptions }),
     typeof key === 'function' ? key : () => key,
-    fn,
+    createBatchRunner(host, fn),
     max,
   )
+}
+
+/**
+ * `fn` runs in the async context in which `batch()` was called. In the context of the caller that got the lock, it would
+ * write everybody's items in that one caller's transaction. Its results are awaited in the same context as `fn`, because
+ * a lazy query only starts then.
+ */
+function createBatchRunner<L extends Lock, Item, Result>(
+  host: BatchHost<L>,
+  fn: BatchCallback<L, Item, Result>,
+): BatchRunner<L, Item, Result> {
+  const runInBatchContext = captureAsyncContext()
+
+  async function run(items: readonly Item[], lock: L): Promise<Outcome<Result>[]> {
+    // Other microtasks have run since `withLock()` checked this, and one of them may have blocked the event loop.
+    if (!lock.isHeld) throw lostBeforeUseError(lock.key, lock.attempts)
+
+    return awaitResults(await fn(items, lock), items.length)
+  }
+
+  return (items, lock) => runInBatchContext(() => host.runInLockContext(lock, () => run(items, lock)))
 }
 
 function createBatchFunction<L extends Lock, Item, Result>(
   withLock: <T>(key: string, callback: (lock: L) => Promise<T>, options: WithLockOptions) => Promise<T>,
   getKey: (item: Item) => string,
-  fn: BatchCallback<L, Item, Result>,
+  runBatch: BatchRunner<L, Item, Result>,
   maxBatchSize: number,
 ): BatchFunction<Item, Result> {
   /** The waiting callers of each key, in order of arrival. */
   const queues = new Map<string, Set<Caller<Item, Result>>>()
-
-  // `fn` runs in the async context in which `batch()` was called. In the context of the caller that got the lock, it
-  // would write everybody's items in that one caller's transaction.
-  const runInBatchContext = AsyncLocalStorage.snapshot()
 
   function enqueue(caller: Caller<Item, Result>): void {
     const queue = queues.get(caller.key) ?? new Set()
@@ -136,7 +160,7 @@ function createBatchFunction<L extends Lock, Item, Result>(
 
     // The array is frozen because callers would get each other's results if `fn` sorted it.
     const items = Object.freeze(served.map(({ item }) => item))
-    return awaitResults(await runInBatchContext(fn, items, lock), items.length)
+    return runBatch(items, lock)
   }
 
   return (item, options = {}) =>

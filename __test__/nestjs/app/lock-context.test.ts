@@ -150,6 +150,19 @@ for (const [method, call] of Object.entries(calls)) {
   })
 }
 
+test("a lazy result of batch() sees the batch's lock, and not the async context of a caller", async (t) => {
+  const { redlock } = await startApp(t)
+  const tenant = new AsyncLocalStorage<string>()
+  const look = () => [tenant.getStore(), currentLock()?.key]
+
+  // biome-ignore lint/suspicious/noThenProperty: like a query of Mongoose or Knex, this only starts when it is awaited
+  const lazy = <T>(work: () => T): PromiseLike<T> => ({ then: (resolve) => Promise.resolve(work()).then(resolve) })
+
+  const lazyItems = redlock.batch('lock:stock', ttl, (items) => items.map(() => lazy(look)))
+  const lazyArray = redlock.batch('lock:stock', ttl, (items) => lazy(() => items.map(look)))
+  for (const call of [lazyItems, lazyArray]) assert.deepEqual(await tenant.run('acme', call), [undefined, 'lock:stock'])
+})
+
 test('a locked method that schedules its own next round does not keep its earlier locks in memory', async (t) => {
   const { orders } = await startApp(t)
   await assertEarlierLocksAreCollected((work) => orders.poll(work))

@@ -26,6 +26,9 @@ const ROUNDS = 20
 const BUYERS = 5
 const LOCK = 'lock:book'
 
+/** ../suite.js runs this file once for each storage driver of typeorm-transactional. */
+const DRIVER = process.env.QUORLOCK_TEST_STORAGE_DRIVER as 'default' | 'ASYNC_LOCAL_STORAGE'
+
 /** Reads the stock, and writes what is left. Only a lock that lasts until the commit makes this right. */
 async function sell(db: Pick<EntityManager, 'query'>) {
   const [{ stock }] = await db.query('SELECT stock FROM books')
@@ -59,7 +62,7 @@ const database = { module: Database, providers: [{ provide: DataSource, useFacto
 describe('within a transaction', () => {
   before(async () => {
     server = await postgres()
-    initializeTransactionalContext({ storageDriver: StorageDriver.ASYNC_LOCAL_STORAGE })
+    initializeTransactionalContext(DRIVER === 'default' ? undefined : { storageDriver: StorageDriver[DRIVER] })
     db = await new DataSource({
       type: 'postgres',
       ...server.options,
@@ -178,6 +181,31 @@ describe('within a transaction', () => {
         runInTransaction(() => shop.locked().then(again)),
         { code: 'ERR_LOCK_CONTENDED', message: /this process/ },
       )
+    })
+
+    test("the writes of a batch survive the rollback of its callers' transactions", async (t) => {
+      const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })] })
+      const record = app
+        .get(RedlockService)
+        .batch(LOCK, 5000, (buyers) => buyers.map(() => db.query('INSERT INTO sales DEFAULT VALUES')))
+      const recordAndFail = async () => {
+        await record()
+        throw new Error('no money')
+      }
+
+      await db.query('TRUNCATE sales')
+      await Promise.all(
+        Array.from({ length: BUYERS }, () => assert.rejects(runInTransaction(recordAndFail), /no money/)),
+      )
+      assert.deepEqual(await db.query('SELECT count(*)::int FROM sales'), [{ count: BUYERS }])
+    })
+
+    test('a batch with a transaction of its own sells the last book only once to callers in transactions', async (t) => {
+      const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })] })
+      const sellOne = async () => [await runInTransaction(() => sell(db))]
+      const buy = app.get(RedlockService).batch(LOCK, 5000, sellOne, { max: 1 })
+
+      assert.equal(await countOversoldRounds(() => runInTransaction(() => buy())), 0)
     })
 
     test('without deferRelease, a lock inside typeorm-transactional lets the last book be sold twice', async (t) => {
