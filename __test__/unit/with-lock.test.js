@@ -24,19 +24,35 @@ test('if the lock expires before the callback starts, withLock() acquires it aga
   await assert.rejects(late, { code: 'ERR_QUORUM_UNAVAILABLE', message: /lost before the callback could start/ })
 })
 
-test('batch() does not call its function if the lock expires before the function starts', async (t) => {
+test('if the lock expires before its batch starts, each caller waits again as long as its `wait` and `signal` allow', async (t) => {
   const redlock = createRedlock(t, 'memory')
-  const fn = t.mock.fn((items) => items)
-
-  // Subscribers hear of the grant just before the batch is formed, so this microtask comes before the function's.
-  const blockSoon = () => queueMicrotask(() => blockEventLoop(2100))
-  subscribe('quorlock:acquire', blockSoon)
-  t.after(() => unsubscribe('quorlock:acquire', blockSoon))
   redlock.on('lost', () => {}) // instead of a warning
+  const controller = new AbortController()
+  const batches = []
 
-  const call = redlock.batch(uniqueKey(), 2000, fn, { renew: false })
-  await assert.rejects(call(), { code: 'ERR_QUORUM_UNAVAILABLE', message: /lost before the callback could start/ })
-  assert.equal(fn.mock.callCount(), 0)
+  // Subscribers hear of the grant just before the batch is formed, so this microtask runs before its function.
+  const stallOnce = () => {
+    unsubscribe('quorlock:acquire', stallOnce)
+    queueMicrotask(() => {
+      blockEventLoop(2100)
+      controller.abort('mine')
+    })
+  }
+  subscribe('quorlock:acquire', stallOnce)
+
+  const record = (items, { isHeld }) => {
+    batches.push({ items, isHeld })
+    return items
+  }
+  const call = redlock.batch(uniqueKey(), 2000, record, { renew: false, wait: 60_000 })
+
+  await Promise.all([
+    call('patient'),
+    call('tireless', { wait: Number.POSITIVE_INFINITY }),
+    assert.rejects(call('hasty', { wait: 2000 }), /lost before the callback could start/),
+    assert.rejects(call('gone', { signal: controller.signal }), (error) => error === 'mine'),
+  ])
+  assert.deepEqual(batches, [{ items: ['patient', 'tireless'], isHeld: true }])
 })
 
 test('withLock() does not run the callback if the signal aborts just after the lock is granted', async (t) => {

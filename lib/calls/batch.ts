@@ -13,6 +13,7 @@ import { validateKey } from '../options/keys'
 import { DEFAULT_BATCH_SIZE, parseRequest, type Settings } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import { captureAsyncContext } from '../runtime/async-context'
+import type { Clock } from '../runtime/clock'
 import type { AcquireOptions, BatchOptions, Lock, WithLockOptions } from '../types'
 
 const CALLER_OPTIONS = ['wait', 'signal']
@@ -76,6 +77,16 @@ export class ServedByBatch extends Error {
   }
 }
 
+/** Tells the callers of a batch that its lock ended before the callback could start. Users do not see this error. */
+class LostBeforeStart extends Error {
+  readonly lock: Lock
+
+  constructor(lock: Lock) {
+    super('the lock of this batch was lost before its callback could start')
+    this.lock = lock
+  }
+}
+
 /** Validates the arguments of `batch()`, and returns the function that callers use. */
 export function createBatch<L extends Lock, Item, Result>(
   settings: Settings,
@@ -85,15 +96,36 @@ export function createBatch<L extends Lock, Item, Result>(
   if (typeof key !== 'function') validateKey(key)
 
   // The key may depend on the item, so a placeholder stands in for it while the TTL and the options are validated.
-  parseRequest(settings, 'withLock', 'any', ttl, options, settings.optionNames.batch)
+  const { retry } = parseRequest(settings, 'withLock', 'any', ttl, options, settings.optionNames.batch)
   const { max = DEFAULT_BATCH_SIZE, ...lockOptions } = options ?? {}
 
-  return createBatchFunction<L, Item, Result>(
+  const call = createBatchFunction<L, Item, Result>(
     (itemKey, callback, callerOptions) => host.withLock(itemKey, ttl, callback, { ...lockOptions, ...callerOptions }),
     typeof key === 'function' ? key : () => key,
     createBatchRunner(host, fn),
     max,
   )
+  return retryIfLostBeforeStart(call, (retry ?? settings.retry).wait, settings.clock)
+}
+
+/** As in `withLock()`, a caller whose lock has ended unused tries again for the rest of its wait. */
+function retryIfLostBeforeStart<Item, Result>(
+  call: BatchFunction<Item, Result>,
+  defaultWaitMs: number,
+  clock: Clock,
+): BatchFunction<Item, Result> {
+  return function callAndRetry(item, options): Promise<CallerResult<Result>> {
+    const startedAt = clock.now()
+
+    return call(item, options).catch((error: unknown) => {
+      if (!(error instanceof LostBeforeStart)) throw error
+
+      const remainingMs = Math.floor((options?.wait ?? defaultWaitMs) - (clock.now() - startedAt))
+      if (remainingMs <= 0) throw lostBeforeUseError(error.lock.key, error.lock.attempts)
+
+      return callAndRetry(item, { wait: remainingMs, signal: options?.signal })
+    })
+  }
 }
 
 /**
@@ -108,8 +140,8 @@ function createBatchRunner<L extends Lock, Item, Result>(
   const runInBatchContext = captureAsyncContext()
 
   async function run(items: readonly Item[], lock: L): Promise<Outcome<Result>[]> {
-    // Other microtasks have run since `withLock()` checked this, and one of them may have blocked the event loop.
-    if (!lock.isHeld) throw lostBeforeUseError(lock.key, lock.attempts)
+    // Other microtasks have run since `withLock()` checked this, such as the batches of other keys.
+    if (!lock.isHeld) throw new LostBeforeStart(lock)
 
     return awaitResults(await fn(items, lock), items.length)
   }

@@ -244,7 +244,7 @@ export function undecidedError(key: LockKey, details: FailureDetails, hasTicket:
   return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
 }
 
-/** The lock was lost before its callback started, for example to a blocked event loop, and the call cannot retry. */
+/** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
 export function lostBeforeUseError(key: LockKey, attempts: number): QuorumUnavailableError {
   const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
   const error = new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts })
