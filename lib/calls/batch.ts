@@ -114,17 +114,24 @@ function retryIfLostBeforeStart<Item, Result>(
   defaultWaitMs: number,
   clock: Clock,
 ): BatchFunction<Item, Result> {
-  return function callAndRetry(item, options): Promise<CallerResult<Result>> {
+  return async (item, options): Promise<CallerResult<Result>> => {
+    const { wait = defaultWaitMs, signal } = options ?? {}
     const startedAt = clock.now()
+    let nextOptions = options
+    let attempts = 0
 
-    return call(item, options).catch((error: unknown) => {
-      if (!(error instanceof LostBeforeStart)) throw error
+    for (;;) {
+      try {
+        return await call(item, nextOptions)
+      } catch (error) {
+        if (!(error instanceof LostBeforeStart)) throw error
+        attempts += error.lock.attempts
 
-      const remainingMs = Math.floor((options?.wait ?? defaultWaitMs) - (clock.now() - startedAt))
-      if (remainingMs <= 0) throw lostBeforeUseError(error.lock.key, error.lock.attempts)
-
-      return callAndRetry(item, { wait: remainingMs, signal: options?.signal })
-    })
+        const remainingMs = Math.floor(wait - (clock.now() - startedAt))
+        if (remainingMs <= 0) throw lostBeforeUseError(error.lock.key, attempts)
+        nextOptions = { wait: remainingMs, signal }
+      }
+    }
   }
 }
 

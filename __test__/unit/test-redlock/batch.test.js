@@ -4,8 +4,10 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
+const { createBatch } = require('../../../dist/calls/batch')
+const { PARTS } = require('../../../dist/runtime/symbols')
 const { TestRedlock } = require('../../../dist/testing')
-const { openWithFallback } = require('./helpers')
+const { open, openWithFallback } = require('./helpers')
 
 const KEY = 'lock:novel'
 
@@ -36,4 +38,25 @@ test('batch() collects the items of all waiting callers into one batch, whether 
     await nodes.advance(3000)
     assert.deepEqual(await collectBatches(redlock, nodes), [[true, 1, 2, 3]])
   }
+})
+
+test('a caller of batch() gives up after its `wait` if every lock expires before the function starts', async (t) => {
+  const redlock = open(t)
+  redlock.on('lost', () => {}) // instead of a warning
+  const waits = []
+
+  // Virtual time cannot pass between two microtasks, so this host lets each lock expire before it hands it over.
+  const host = {
+    async withLock(key, ttl, serve, { wait }) {
+      assert.ok(waits.push(wait) < 10, 'the caller does not give up')
+      const lock = await redlock.acquire(key, ttl)
+      await redlock.advance(2 * ttl)
+      return serve(lock)
+    },
+    runInLockContext: (_lock, run) => run(),
+  }
+  const call = createBatch(redlock[PARTS]().settings, host, { key: KEY, ttl: 2000, fn: assert.fail })
+
+  await assert.rejects(call(1, { wait: 10_000 }), { code: 'ERR_QUORUM_UNAVAILABLE', attempts: 3 })
+  assert.deepEqual(waits, [10_000, 6000, 2000])
 })
