@@ -28,16 +28,7 @@ const installed = {
     'typeorm',
     'typeorm-transactional',
   ],
-  'testbed/packages/tools': [
-    '@fastify',
-    '@mikro-orm',
-    '@opentelemetry',
-    'express-session',
-    'knex',
-    'mysql2',
-    'node-cron',
-    'pg',
-  ],
+  'testbed/packages/tools': ['@mikro-orm', '@opentelemetry', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
 }
 
 const sections = ['start', 'guide', 'nestjs', 'recipes', 'operations', 'explanation', 'reference']

@@ -1,6 +1,6 @@
 'use strict'
 
-// With examples/recipes/lock-session.ts, a session keeps every change.
+// With examples/recipes/lock-session.ts, a session keeps every change, and stays deleted after a logout.
 
 const assert = require('node:assert/strict')
 const path = require('node:path')
@@ -16,20 +16,29 @@ before(async () => {
   built = await buildService(['sessions.ts'])
 })
 
+async function startApplications(t, setup) {
+  const locks = { nodes: cluster.urls, ...PATIENT, wait: 120_000 }
+  const child = new Child(path.join(built, 'sessions.js'), { args: [JSON.stringify({ ...setup, locks })] })
+  t.after(() => child.stop())
+  return { child, urls: await child.message(Array.isArray, 120_000) }
+}
+
+/** Resolves with the session's cookie. */
+async function createSession(url) {
+  const response = await fetch(`${url}/add?item=first`)
+  await response.text() // Express sends the headers before it has saved the session
+  return response.headers.get('set-cookie').split(';')[0]
+}
+
 const setups = {
-  Express: { library: 'express-session' },
-  'Express with ids in base64': { library: 'express-session', hasBase64Ids: true },
-  Fastify: { library: '@fastify/session' },
-  '@fastify/session 11.0 with ids in base64': { library: '@fastify/session-11.0', hasBase64Ids: true },
+  Express: {},
+  'Express with ids in base64': { hasBase64Ids: true },
 }
 
 for (const [name, setup] of Object.entries(setups)) {
   test(`the session lock recipe loses no change on ${name}, even if handlers fail, clients disconnect or other requests only read`, async (t) => {
-    const locks = { nodes: cluster.urls, ...PATIENT, wait: 120_000 }
-    const child = new Child(path.join(built, 'sessions.js'), { args: [JSON.stringify({ ...setup, locks })] })
-    t.after(() => child.stop())
-    const urls = await child.message(Array.isArray, 120_000)
-    const [cookie] = (await fetch(`${urls[0]}/add?item=first`)).headers.get('set-cookie').split(';')
+    const { child, urls } = await startApplications(t, setup)
+    const cookie = await createSession(urls[0])
     const get = (i, route, signal) => fetch(`${urls[i % 2]}/${route}`, { headers: { cookie }, signal })
     const add = async (item, i) => {
       const client = new AbortController()
@@ -44,3 +53,26 @@ for (const [name, setup] of Object.entries(setups)) {
     assert.deepEqual((await (await get(0, 'items')).json()).sort(), ['gift', 'first', ...items, 'last'].sort())
   })
 }
+
+test('a request that waits behind a logout restores neither the session nor its cookie, even if a guard and a filter use it', async (t) => {
+  const { child, urls } = await startApplications(t)
+  const headers = { cookie: await createSession(urls[0]) }
+
+  const logout = fetch(`${urls[0]}/logout`, { headers })
+  await child.message((step) => step === 'logging out', 60_000)
+  const visit = fetch(`${urls[1]}/visit`, { headers, signal: AbortSignal.timeout(60_000) })
+  await child.message((step) => step === 'visiting', 60_000)
+  child.send('go on')
+
+  assert.equal((await logout).status, 200)
+  const response = await visit
+  assert.equal(await response.text(), 'failed to load session')
+  assert.equal(await (await fetch(`${urls[0]}/items`, { headers })).text(), '', 'the session is back')
+  assert.equal(response.headers.get('set-cookie'), null, 'the cookie is back')
+})
+
+test('the session lock recipe fails on Fastify, instead of running the handler without a lock', async (t) => {
+  const { urls } = await startApplications(t, { isFastify: true })
+  const response = await fetch(`${urls[0]}/unguarded`)
+  assert.match(await response.text(), /LockSession needs express-session/)
+})

@@ -5,7 +5,19 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type CanActivate, Controller, Get, Module, Query, Session, UseGuards, UseInterceptors } from '@nestjs/common'
+import { promisify } from 'node:util'
+import {
+  type CanActivate,
+  Controller,
+  type ExceptionFilter,
+  Get,
+  Module,
+  Query,
+  Session,
+  UseFilters,
+  UseGuards,
+  UseInterceptors,
+} from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { ExpressAdapter } from '@nestjs/platform-express'
 import { FastifyAdapter } from '@nestjs/platform-fastify'
@@ -13,16 +25,14 @@ import { RedlockModule, RequestSignal } from 'quorlock/nestjs'
 import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
-const { library, hasBase64Ids, locks } = JSON.parse(process.argv[2] as string)
-const session = require(library)
+const session = require('express-session')
+const { isFastify, hasBase64Ids, locks } = JSON.parse(process.argv[2] as string)
 
 const store = new session.MemoryStore()
-for (const method of ['set', 'compareAndSet']) {
-  const write = store[method]?.bind(store)
-  if (write) store[method] = (...given: unknown[]) => sleep(5).then(() => write(...given)) // as across a network
-}
+const write = store.set.bind(store)
+store.set = (...given: unknown[]) => sleep(5).then(() => write(...given)) // as across a network
 
-/** An id in base64 ends with `=`, which Express escapes in the cookie, and Fastify does not. */
+/** An id in base64 ends with `=`, which Express escapes in the cookie. */
 const createId = hasBase64Ids ? () => randomBytes(32).toString('base64') : undefined
 
 /** Writes to a new session before the interceptor runs, so a reload would lose the gift. */
@@ -30,6 +40,27 @@ const giveWelcomeGift: CanActivate = {
   canActivate(context) {
     context.switchToHttp().getRequest().session.items ??= ['gift']
     return true
+  },
+}
+
+/** Changes the copy that was loaded before the lock, so Express wants to save it. */
+const noteVisit: CanActivate = {
+  canActivate(context) {
+    context.switchToHttp().getRequest().session.lastSeen = Date.now()
+    process.send?.('visiting')
+    return true
+  },
+}
+
+/** Answers with the error's message, after saving the session as a filter with flash messages would. */
+const saveAndExplain: ExceptionFilter = {
+  async catch(error: Error, host) {
+    const { session } = host.switchToHttp().getRequest()
+    if (!isFastify) {
+      session.save()
+      await promisify(session.save).call(session)
+    }
+    host.switchToHttp().getResponse().status(500).send(error.message)
   },
 }
 
@@ -46,6 +77,26 @@ class Cart {
     await once(end, 'abort')
   }
 
+  @Get('visit')
+  @UseGuards(noteVisit)
+  @UseInterceptors(LockSession)
+  @UseFilters(saveAndExplain)
+  visit() {}
+
+  @Get('unguarded')
+  @UseInterceptors(LockSession)
+  @UseFilters(saveAndExplain)
+  unguarded() {}
+
+  /** Keeps its lock until the test sends a message. */
+  @Get('logout')
+  @UseInterceptors(LockSession)
+  async logOut(@Session() cart: { destroy(done: () => void): void }) {
+    process.send?.('logging out')
+    await once(process, 'message')
+    await promisify(cart.destroy).call(cart)
+  }
+
   @Get('items')
   items(@Session() cart: { items: string[] }) {
     return cart.items
@@ -55,13 +106,11 @@ class Cart {
 async function open() {
   @Module({ imports: [RedlockModule.forRoot(locks)], controllers: [Cart] })
   class App {}
-  const adapter = library === 'express-session' ? new ExpressAdapter() : new FastifyAdapter()
+  const adapter = isFastify ? new FastifyAdapter() : new ExpressAdapter()
   const app = await NestFactory.create(App, adapter, { logger: false })
-  const options = { store, secret: 'x'.repeat(32), saveUninitialized: false, cookie: { secure: false } }
-  if (adapter instanceof FastifyAdapter) {
-    adapter.register(require('@fastify/cookie'))
-    adapter.register(session, { ...options, rolling: false, idGenerator: createId })
-  } else app.use(session({ ...options, resave: false, genid: createId }))
+  const options = { store, secret: 'x'.repeat(32), resave: false, saveUninitialized: false, genid: createId }
+  const cookie = { maxAge: 3_600_000 } // Express sends such a cookie again when the session has changed
+  if (!isFastify) app.use(session({ ...options, cookie }))
   await app.listen(0, '127.0.0.1')
   app.getHttpServer().keepAliveTimeout = 0 // else it may close a connection just when the client uses it again
   return app.getUrl()
