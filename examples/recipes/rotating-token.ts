@@ -54,7 +54,12 @@ export class RotatingTokens {
   @DistributedCron('*/5 * * * * *', { name: 'tokens', ttl: 4000 })
   async finishRefreshes() {
     const marked: { tenant: string }[] = await this.db.query('SELECT tenant FROM connections WHERE refreshing')
-    await Promise.all(marked.map(({ tenant }) => this.accessToken(tenant).catch(console.error)))
+    await Promise.all(
+      marked.map(({ tenant }) =>
+        // The whole error of an HTTP client may contain the tokens.
+        this.accessToken(tenant).catch((error) => console.error(error.message)),
+      ),
+    )
   }
 
   private async refresh(tenant: string, lock: Lock): Promise<string> {
