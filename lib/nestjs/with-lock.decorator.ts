@@ -109,7 +109,8 @@ export const isLockingEnabled = (): boolean => WithLock.enabled
 
 /**
  * Like {@link WithLock}, but while another call holds the lock, the method is skipped and resolves with `undefined`, as
- * with {@link Redlock.tryWithLock}. The compiler checks that the method's return type allows that.
+ * with {@link Redlock.tryWithLock}. With `strictNullChecks`, the compiler checks that the method's return type allows
+ * that.
  *
  * @param key What to lock, or a function that computes it from the method's arguments and `this`.
  * @throws {TypeError | RangeError} When the class is declared, for the same reasons as {@link WithLock}.
