@@ -78,8 +78,6 @@ async function resolveCallerResult<T>(result: Promise<T>, hookResult: unknown): 
   const value = await result
   if (!isObservable(value)) return value
 
-  // The hook can learn when the subscriber is done only through an Observable of its own, such as the result of
-  // `value.pipe(finalize(release))`, so that is the one to which the caller must subscribe.
   const replacement = await hookResult
   return isObservable(replacement) ? (replacement as T) : value
 }

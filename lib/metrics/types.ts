@@ -10,7 +10,7 @@ import type { LockKey } from '../types'
 
 /** The options that `PromOptions` and `OpenTelemetryOptions` have in common. */
 export interface ObserveOptions {
-  /** The instance to observe. */
+  /** The instance to observe. With a fallback, pass the `FallbackLock`, or `quorlock_degraded` stays 0. */
   redlock: Redlock<boolean>
 
   /**

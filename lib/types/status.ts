@@ -167,8 +167,8 @@ export interface Stats {
   nodes: NodeStats[]
 
   /**
-   * Whether other processes lock the same keys on a different set of nodes. See
-   * docs/operations/maintenance.md#changing-the-nodes.
+   * Whether other processes lock the same keys on a different list of nodes that shares a server with this instance's.
+   * See docs/operations/maintenance.md#changing-the-nodes.
    */
   otherNodes: boolean
 
@@ -186,7 +186,7 @@ export interface NodeStats {
 
   /**
    * - `connecting`: the client is still connecting to the node.
-   * - `up`: the node votes.
+   * - `up`: the node votes, as far as the client knows. In an idle process, this state can be ten minutes old.
    * - `down`: the node cannot be reached or used, or has left a request unanswered for
    *   {@link RedlockOptions.nodeTimeout} and has not caught up yet.
    * - `quarantined`: the node may lack locks that are held, so its vote does not count in full yet. See
