@@ -8,7 +8,10 @@ import { DistributedCron } from 'quorlock/nestjs/schedule'
 import { DataSource } from 'typeorm'
 
 export abstract class OAuthClient {
-  /** Resolves with null for `invalid_grant`, and throws other errors. */
+  /**
+   * Resolves with null for `invalid_grant`. For other errors, throw
+   * `new Error(error.message)`, or Nest may log the request's tokens.
+   */
   abstract refresh(refreshToken: string): Promise<{ access: string; refresh: string; expires: Date } | null>
 }
 
