@@ -315,13 +315,19 @@ async function* scanPages(node: AdminConnection, pattern: string): AsyncGenerato
 
 /** Reads the expiry of those keys that may hold locks, and that the Redis user is allowed to read. */
 async function readCandidates(node: AdminConnection, keys: readonly string[]): Promise<Candidate[]> {
-  const possible = keys.filter((key) => !key.endsWith(loadNative().INTENT_SUFFIX) && !key.includes(TICK_INFIX))
+  const possible = keys.filter((key) => !isLockLookalike(key))
   const ttls = await sendForEach(node, possible, (key) => ['PTTL', key])
 
   return possible.flatMap((key, i) => {
     const ttl = ttls[i]
     return typeof ttl === 'number' && ttl !== PTTL_NO_KEY ? [{ key, remaining: toRemainingMs(ttl) }] : []
   })
+}
+
+/** Whether this is one of our internal keys whose value looks like that of a lock. */
+function isLockLookalike(key: string): boolean {
+  const { INTENT_SUFFIX, TICKET_SUFFIX } = loadNative()
+  return key.endsWith(INTENT_SUFFIX) || key.endsWith(TICKET_SUFFIX) || key.includes(TICK_INFIX)
 }
 
 /** Reads the values of the candidates, and returns those that are locks. */

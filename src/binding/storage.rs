@@ -16,6 +16,10 @@ pub const SHARED_SUFFIX: &str = key_layout::SHARED_SUFFIX;
 #[napi]
 pub const INTENT_SUFFIX: &str = key_layout::INTENT_SUFFIX;
 
+/// Names the record of when a key's last ticket expires.
+#[napi]
+pub const TICKET_SUFFIX: &str = key_layout::TICKET_SUFFIX;
+
 /// Names the membership records of a key prefix.
 #[napi]
 pub const MEMBERSHIP_SUFFIX: &str = key_layout::MEMBERSHIP_SUFFIX;

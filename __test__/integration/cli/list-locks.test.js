@@ -5,7 +5,15 @@
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
-const { connectAllNodes, connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
+const {
+  AS_OTHER_PROCESS,
+  connectAllNodes,
+  connectRedlock,
+  createRedlock,
+  hasNoLeftoverKeys,
+  uniqueKey,
+  waitForWaiters,
+} = require('../../helpers/quorlock')
 const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 const { runForJson, quorlock, startProcess } = require('./command')
@@ -179,4 +187,57 @@ describe('listLocks()', () => {
     redlock[Symbol.for('quorlock.control')].drain()
     await assert.rejects(redlock.listLocks(), { code: 'ERR_REDLOCK_CLOSED' })
   })
+})
+
+describe('a list without a pattern', () => {
+  const TTL = 60_000
+
+  /** These two take a lock, and resolve with the function that ends it. */
+  async function hold(redlock, key, options) {
+    const lock = await redlock.acquire(key, TTL, options)
+    return () => lock.release()
+  }
+
+  async function transfer(redlock, key) {
+    const lock = await redlock.acquire(key, TTL)
+    const ticket = await lock.transfer(3_600_000)
+    return () => redlock.withLock(key, TTL, () => {}, { ticket })
+  }
+
+  const kinds = {
+    'an exclusive lock': {},
+    'a lock on several keys': { key: ['lock:a', 'lock:b'] },
+    'a shared lock': { holders: 2, options: { shared: true } },
+    'a semaphore': { holders: 2, options: { limit: 2 }, waiterOptions: { limit: 2 } },
+    'a fenced lock': { fencing: true },
+    'a ticket': { take: transfer },
+    'a fenced ticket': { take: transfer, fencing: true },
+  }
+
+  /** The keys that listLocks() or the command shows, each once. */
+  async function listKeys(redlock, urls) {
+    const locks = [...(await redlock.listLocks()), ...(await runForJson(urls, 'list')).locks]
+    return [...new Set(locks.map(({ key }) => key))].sort()
+  }
+
+  for (const [name, kind] of Object.entries(kinds)) {
+    const { take = hold, key = 'lock:a', holders = 1, options, waiterOptions, fencing = false } = kind
+
+    test(`it shows no internal key of ${name}, and nothing after its end`, async (t) => {
+      const { urls, servers } = await Cluster.start(1)
+      t.after(() => servers[0].stop())
+      const redlock = await connectRedlock(t, urls, { fencing })
+      const other = await connectRedlock(t, urls, { fencing, ...AS_OTHER_PROCESS })
+
+      const ends = await Promise.all(Array.from({ length: holders }, () => take(redlock, key, options)))
+      const waiter = other.withLock('lock:a', TTL, () => {}, { ...waiterOptions, wait: TTL })
+      await waitForWaiters(servers)
+      assert.deepEqual(await listKeys(redlock, urls), [key].flat())
+
+      for (const end of ends) await end()
+      await waiter
+      await waitFor(() => hasNoLeftoverKeys(servers)) // which allows the records that outlive a lock
+      assert.deepEqual(await listKeys(redlock, urls), [])
+    })
+  }
 })
