@@ -14,7 +14,7 @@ const EXIT_INTERNAL_ERROR = 70
 
 /** The summary of each command. Its module has the same name. */
 const COMMANDS = {
-  doctor: 'Checks the nodes, and finds processes that use different nodes',
+  doctor: 'Checks the nodes, and compares the settings of the processes that use them',
   list: 'Lists all locks, or those whose keys match a pattern',
   inspect: 'Shows who holds a key',
   unlock: 'Force-releases a lock',

@@ -151,7 +151,7 @@ function isAbortSignal(value: unknown): value is AbortSignal {
  * a restarted node from voting for longer. The hint names no option for it, since not every call takes `renew`.
  */
 const RENEWAL_HINT =
-  'The ttl need not cover all of the work: a few seconds are enough if the lock is renewed or extended in time. ' +
+  'The ttl need not cover all of the work if the lock is renewed or extended in time. ' +
   'If you do need a longer ttl, raise maxTtl in all processes'
 
 /** Renewal does not help a lock that must be held for its whole TTL. */

@@ -111,7 +111,7 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
   {
     name: 'quorlock_other_nodes',
     kind: 'Gauge',
-    help: '1 if other processes lock the same keys on a different set of nodes, otherwise 0',
+    help: "1 if other processes lock the same keys on a different list of nodes that shares a server with this instance's, otherwise 0",
     sample: ({ otherNodes = false }) => [[{}, Number(otherNodes)]],
   },
   {

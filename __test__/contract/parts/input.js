@@ -87,12 +87,12 @@ module.exports = (backend) => {
     assert.equal(await redlock.withLock(uniqueKey(), 10_000, () => 1, { renew: false, wait: 60_000 }), 1)
   })
 
-  test('the error for a TTL above maxTtl explains that a short TTL with renewal is enough', async (t) => {
+  test('the error for a TTL above maxTtl explains that a renewed TTL need not cover the work', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const lock = await redlock.acquire(uniqueKey(), 5000)
     const tooLong = 600_000
     const message =
-      /60000 \(maxTtl\), in milliseconds; got 600000\. The ttl need not cover all of the work: a few seconds are enough if the lock is renewed or extended in time\. If you do need a longer ttl, raise maxTtl in all processes$/
+      /60000 \(maxTtl\), in milliseconds; got 600000\. The ttl need not cover all of the work if the lock is renewed or extended in time\. If you do need a longer ttl, raise maxTtl in all processes$/
     await assert.rejects(redlock.acquire(key, tooLong), { message })
     await assert.rejects(redlock.withLock(key, tooLong, fn), { message })
     await assert.rejects(redlock.withLock(key, tooLong, fn, { holdForTtl: true }), {
