@@ -1,8 +1,8 @@
 // Locks a product and one of its variants. Acquire the two in the same order everywhere, or calls can deadlock.
-// docs/recipes/placing-orders.md explains how it works.
+// docs/guide/read-write-locks.md explains how it works.
 
 import { ConflictException, Injectable } from '@nestjs/common'
-import { WithLock } from 'quorlock/nestjs'
+import { currentLock, WithLock } from 'quorlock/nestjs'
 import { DataSource } from 'typeorm'
 
 @Injectable()
@@ -14,11 +14,14 @@ export class ProductService {
   @WithLock((_: string, product: string) => `lock:product:${product}`, {
     ttl: 5000,
     shared: true,
+    // Stop waiting for the product if the variant's lock is lost.
+    signal: () => currentLock()?.signal,
   })
   async sell(variant: string, _product: string) {
     const [{ stock }] = await this.db.query('SELECT stock FROM variants WHERE id = $1', [variant])
     if (stock === 0) throw new ConflictException('sold out')
 
+    currentLock()?.signal.throwIfAborted()
     await this.db.query('UPDATE variants SET stock = stock - 1 WHERE id = $1', [variant])
   }
 
@@ -27,7 +30,9 @@ export class ProductService {
   async restock(product: string, count: (variant: string) => Promise<number>) {
     const variants = await this.db.query('SELECT id FROM variants WHERE product = $1', [product])
     for (const { id } of variants) {
-      await this.db.query('UPDATE variants SET stock = $2 WHERE id = $1', [id, await count(id)])
+      const stock = await count(id)
+      currentLock()?.signal.throwIfAborted()
+      await this.db.query('UPDATE variants SET stock = $2 WHERE id = $1', [id, stock])
     }
   }
 }

@@ -80,7 +80,7 @@ export default {
 
   'checkout.service.ts': async ({ CheckoutService }, tools) => {
     const { app, db } = await startShop(tools, [CheckoutService], { transactional: true })
-    await assertSoldOnce(db, () => app.get(CheckoutService).checkOut('novel'))
+    await assertSoldOnce(db, () => app.get(CheckoutService).checkOut(new Set(['novel'])))
 
     const takeBook = () => app.get(CheckoutService).takeBook('novel')
     const { runInTransaction } = tools.require('typeorm-transactional')
