@@ -56,8 +56,8 @@ async function startServers(t: TestContext) {
   }
 
   /** On Nest 10, RedlockModule has to be the last import, so that it ends after the queues. */
-  const startApp = async ({ imports = [], ...others }: ModuleMetadata) => {
-    const redlock = RedlockModule.forRoot({ nodes: nodes.map(({ url }) => url), ...PATIENT, logger: false })
+  const startApp = async ({ imports = [], ...others }: ModuleMetadata, lockNodes = nodes) => {
+    const redlock = RedlockModule.forRoot({ nodes: lockNodes.map(({ url }) => url), ...PATIENT, logger: false })
     const module = moduleOf({ ...others, imports: nest === 10 ? [...imports, redlock] : [redlock, ...imports] })
     const app = await NestFactory.create(module, new ExpressAdapter(), { logger: false, abortOnError: false })
     open.push(app)
@@ -153,11 +153,11 @@ async function prepareSlowShutdown(t: TestContext) {
   })
   const { startApp, connection, openQueue } = await startServers(t)
   const db = { query: t.mock.fn(async () => []) }
-  const start = () => {
+  const start = (lockNodes?: Server[]) => {
     const names = [{ name: TRYING_QUEUE }, { name: QUEUE }]
     const imports = [BullModule.forRoot({ connection }), BullModule.registerQueue(...names)]
     const providers = [TryingProcessor, OrderProcessor, { provide: DataSource, useValue: db }]
-    return startApp({ imports, providers, controllers: [Slow] })
+    return startApp({ imports, providers, controllers: [Slow] }, lockNodes)
   }
   /** An application that closes while a request is under way, so that its workers go on taking jobs. */
   const startAndClose = async () => {
@@ -250,4 +250,23 @@ test('the BullMQ recipe processes the jobs of other accounts while one account i
   await lock.release()
   await waitFor(() => completed(accounts.length), { what: 'the busy account is done, too' })
   for (const job of await queue.getCompleted()) assert.equal(job.attemptsMade, 1)
+})
+
+test('the BullMQ recipe delays its jobs while the Redis of the locks restarts, and fails them for any other error', async (t) => {
+  const { start, openQueue } = await prepareSlowShutdown(t)
+  const queue = openQueue(QUEUE)
+  const [redis] = (await servers(t, 1)) as [Server]
+  await start([redis])
+
+  await redis.kill()
+  await queue.addBulk(jobs)
+  const hasBeenTried = ({ attemptsStarted, failedReason }: Job) => attemptsStarted > 1 || Boolean(failedReason)
+  await waitFor(async () => (await queue.getJobs()).filter(hasBeenTried).length === jobs.length)
+  await redis.restart()
+
+  await waitForAllJobs(queue)
+  assert.deepEqual(await queue.getJobCounts('completed', 'failed'), { completed: jobs.length, failed: 0 })
+
+  const withInvalidKey = await queue.add('job', { account: 'a'.repeat(1000), orderId: 'o4' })
+  await waitFor(() => withInvalidKey.isFailed())
 })
