@@ -28,7 +28,16 @@ const installed = {
     'typeorm',
     'typeorm-transactional',
   ],
-  'testbed/packages/tools': ['@mikro-orm', '@opentelemetry', 'express-session', 'knex', 'mysql2', 'node-cron', 'pg'],
+  'testbed/packages/tools': [
+    '@mikro-orm',
+    '@opentelemetry',
+    'connect-redis',
+    'express-session',
+    'knex',
+    'mysql2',
+    'node-cron',
+    'pg',
+  ],
 }
 
 const sections = ['start', 'guide', 'nestjs', 'recipes', 'operations', 'explanation', 'reference']

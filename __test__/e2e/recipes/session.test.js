@@ -1,6 +1,7 @@
 'use strict'
 
-// With examples/recipes/lock-session.ts, a session keeps every change, and stays deleted after a logout.
+// With examples/recipes/lock-session.ts, a session keeps every change, lasts while it is in use, and stays deleted after
+// a logout. The sessions are in connect-redis, which unlike MemoryStore derives their expiry from the cookie.
 
 const assert = require('node:assert/strict')
 const path = require('node:path')
@@ -11,6 +12,7 @@ const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 
 const cluster = useCluster(3)
+const store = useCluster(1)
 let built
 before(async () => {
   built = await buildService(['sessions.ts'])
@@ -18,7 +20,9 @@ before(async () => {
 
 async function startApplications(t, setup) {
   const locks = { nodes: cluster.urls, ...PATIENT, wait: 120_000 }
-  const child = new Child(path.join(built, 'sessions.js'), { args: [JSON.stringify({ ...setup, locks })] })
+  const child = new Child(path.join(built, 'sessions.js'), {
+    args: [JSON.stringify({ ...setup, locks, storeUrl: store.urls[0] })],
+  })
   t.after(() => child.stop())
   return { child, urls: await child.message(Array.isArray, 120_000) }
 }
@@ -53,6 +57,25 @@ for (const [name, setup] of Object.entries(setups)) {
     assert.deepEqual((await (await get(0, 'items')).json()).sort(), ['gift', 'first', ...items, 'last'].sort())
   })
 }
+
+test('the session lock recipe keeps an active session after maxAge has passed since the login, and lets an idle one expire', async (t) => {
+  const { urls } = await startApplications(t)
+  const [redis] = store.servers
+  await redis.command('FLUSHALL')
+  const headers = { cookie: await createSession(urls[0]) }
+
+  // This is a session after an hour of requests. They have extended the key, but not the date that is stored in it.
+  const [key] = await redis.command('KEYS', '*')
+  const session = JSON.parse(await redis.command('GET', key))
+  session.cookie.expires = new Date(Date.now() - 60_000)
+  await redis.command('SET', key, JSON.stringify(session), 'EX', 600)
+
+  await (await fetch(`${urls[1]}/add?item=second`, { headers })).text()
+
+  assert.equal(await (await fetch(`${urls[0]}/items`, { headers })).text(), '["gift","first","second"]')
+  const ttlSeconds = await redis.command('TTL', key)
+  assert.ok(ttlSeconds > 600 && ttlSeconds <= 3600, `the session expires in ${ttlSeconds} s, instead of an hour`)
+})
 
 test('a request that waits behind a logout restores neither the session nor its cookie, even if a guard and a filter use it', async (t) => {
   const { child, urls } = await startApplications(t)

@@ -4,7 +4,6 @@ import 'reflect-metadata'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import {
   type CanActivate,
@@ -26,11 +25,9 @@ import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
 const session = require('express-session')
-const { isFastify, hasBase64Ids, locks } = JSON.parse(process.argv[2] as string)
-
-const store = new session.MemoryStore()
-const write = store.set.bind(store)
-store.set = (...given: unknown[]) => sleep(5).then(() => write(...given)) // as across a network
+const { RedisStore } = require('connect-redis')
+const { createClient } = require('redis')
+const { isFastify, hasBase64Ids, locks, storeUrl } = JSON.parse(process.argv[2] as string)
 
 /** An id in base64 ends with `=`, which Express escapes in the cookie. */
 const createId = hasBase64Ids ? () => randomBytes(32).toString('base64') : undefined
@@ -108,6 +105,8 @@ async function open() {
   class App {}
   const adapter = isFastify ? new FastifyAdapter() : new ExpressAdapter()
   const app = await NestFactory.create(App, adapter, { logger: false })
+  const client = await createClient({ url: storeUrl }).connect()
+  const store = new RedisStore({ client })
   const options = { store, secret: 'x'.repeat(32), resave: false, saveUninitialized: false, genid: createId }
   const cookie = { maxAge: 3_600_000 } // Express sends such a cookie again when the session has changed
   if (!isFastify) app.use(session({ ...options, cookie }))
