@@ -61,4 +61,4 @@ function createUniversalAdapters(clients) {
   return clients.map((client) => new IoredisAdapter(client))
 }
 
-module.exports = { peers, loadPeer, loadTool, resolveTool, createUniversalAdapters, getPeerVersion }
+module.exports = { peers, loadPeer, loadTool, resolveIn, resolveTool, createUniversalAdapters, getPeerVersion }

@@ -2,8 +2,12 @@
 
 import { accessSync, constants, readdirSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 
 const DEBIAN_POSTGRES = '/usr/lib/postgresql'
+
+/** Where `npm run setup -- rabbitmq` installs the broker and its Erlang. */
+export const RABBITMQ_FOLDER = fileURLToPath(new URL('packages/rabbitmq', import.meta.url))
 
 /** Returns the program's path, or null. If Debian has several versions installed, it chooses the newest. */
 export function findProgram(name) {

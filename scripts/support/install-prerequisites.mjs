@@ -3,7 +3,7 @@
 
 import { existsSync, lstatSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { findProgram } from '../../testbed/programs.mjs'
+import { findProgram, RABBITMQ_FOLDER } from '../../testbed/programs.mjs'
 import { root } from './addon.mjs'
 import { runCommand } from './command.mjs'
 
@@ -80,6 +80,23 @@ export async function ensureOpenssl() {
 /** A nightly test runs the alerting rules with promtool. */
 export async function ensurePromtool() {
   if (!findProgram('promtool')) await installDebian(['prometheus'], 'promtool')
+}
+
+/**
+ * A nightly test runs the RabbitMQ recipe on a real broker. Debian's package is older and adds a service, whereas that of
+ * conda-forge stays in one folder.
+ */
+export async function ensureRabbitmq() {
+  if (existsSync(join(RABBITMQ_FOLDER, 'bin', 'rabbitmq-server'))) return
+
+  const installer = findProgram('micromamba') ?? findProgram('conda')
+  if (!installer) {
+    throw new SetupError('RabbitMQ comes from conda-forge. Put micromamba or conda on the PATH, and run this again.')
+  }
+
+  logProgress('Installing RabbitMQ from conda-forge')
+  const options = ['--yes', '--prefix', RABBITMQ_FOLDER, '--override-channels', '--channel', 'conda-forge']
+  await runOrThrow(installer, ['create', ...options, 'rabbitmq-server=4.2'])
 }
 
 const WITHOUT_REDIS = `The tests that need it will be skipped, and the demo will run in memory. To install Redis 6.2 or later:
