@@ -40,6 +40,7 @@ export const sidebar = [
     'cache-stampede': 'Cache stampede',
     'token-refresh': 'Token refresh',
     bullmq: 'BullMQ jobs per customer',
+    rabbitmq: 'RabbitMQ consumers',
     crontab: 'Crontab jobs',
     sessions: 'Sessions',
     prisma: 'Prisma',
