@@ -58,7 +58,7 @@ for (const [name, setup] of Object.entries(setups)) {
   })
 }
 
-test('the session lock recipe keeps an active session after maxAge has passed since the login, and lets an idle one expire', async (t) => {
+test('the session lock recipe keeps an active session after maxAge has passed since the login, and renews its expiry', async (t) => {
   const { urls } = await startApplications(t)
   const [redis] = store.servers
   await redis.command('FLUSHALL')

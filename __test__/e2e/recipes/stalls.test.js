@@ -62,8 +62,8 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
   const load = (file) => import(pathToFileURL(path.join(built, file)).href)
 
   /**
-   * The servers last until all tests have loaded their samples. Removing one inspects its socket file, and right after
-   * that, Node.js does not resolve the symbolic links that lead to the project's packages.
+   * The server stops after the suite, not after its test, because of a bug in Node.js: right after a `stat` of a socket,
+   * as when a server's folder is removed, it does not follow symbolic links, and another test could not load its packages.
    */
   async function startRedis() {
     const redis = await RedisServer.start()
@@ -79,7 +79,7 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
     const { DataSource } = requireInProject('typeorm')
 
     const exported = (await Promise.all(files.map(load))).flatMap(Object.values)
-    const classes = exported.filter((value) => /^[A-Z]/.test(value.name))
+    const classes = exported.filter((value) => String(value).startsWith('class '))
     const redis = await startRedis()
 
     class AppModule {}
@@ -97,9 +97,9 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
   async function startScript(t, name, names = []) {
     const redis = await startRedis()
     const { code } = readSamples([TRANSACTIONS_PAGE]).find((sample) => sample.name === name)
-    const [definitions] = withNodes(code, [new URL(redis.url).host])
-      .replace('new Redlock({', `$& ...${JSON.stringify(OPTIONS)},`)
-      .split('const results =')
+    const [withoutPurchases] = code.split('const results =')
+    const patient = withoutPurchases.replace('new Redlock({', `$& ...${JSON.stringify(OPTIONS)},`)
+    const definitions = withNodes(patient, [new URL(redis.url).host])
     fs.writeFileSync(path.join(built, name), `${definitions}\nexport { redlock, ${names.join()} }`)
 
     const sample = await load(name)
@@ -107,12 +107,13 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
     return { redis, ...sample }
   }
 
-  /** Starts `call`, and expects a LockLostError. The `obstacle` tells when it has stopped the call, and can be removed. */
-  async function assertStopsAfterStall({ redis, redlock }, obstacle, call) {
-    let isLost = false
-    redlock.on('lost', () => {
-      isLost = true
-    })
+  /**
+   * Lets `call` run into the `obstacle`, stalls Redis until the call has lost its lock on `key`, and removes the obstacle.
+   * The call must then fail with a LockLostError.
+   */
+  async function assertStopsAfterStall({ redis, redlock }, { obstacle, key }, call) {
+    const lostKeys = new Set()
+    redlock.on('lost', (event) => lostKeys.add(event.key))
 
     const outcome = call().then(
       () => 'no error',
@@ -121,7 +122,7 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
     try {
       await waitFor(obstacle.isReached, { deadline: DEADLINE_MS })
       redis.pause()
-      await waitFor(() => isLost, { deadline: DEADLINE_MS })
+      await waitFor(() => lostKeys.has(key), { deadline: DEADLINE_MS })
     } finally {
       redis.resume()
       await obstacle.remove()
@@ -168,7 +169,8 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
 
   async function assertPurchaseRollsBack(instance, book, buy) {
     await addBooks([book])
-    await assertStopsAfterStall(instance, await blockRow(book), () => buy(book))
+    const fault = { obstacle: await blockRow(book), key: `lock:book:${book}` }
+    await assertStopsAfterStall(instance, fault, () => buy(book))
     assert.equal(await countSales([book]), 0)
 
     await buy(book)
@@ -179,8 +181,9 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
   async function assertCartRollsBack(instance, cart, checkOut) {
     const books = [`${cart}-1`, `${cart}-2`]
     await addBooks(books)
-    const obstacle = await blockKey(instance.redlock, `lock:book:${books[1]}`)
-    await assertStopsAfterStall(instance, obstacle, () => checkOut(new Set(books)))
+    const [firstKey, secondKey] = books.map((book) => `lock:book:${book}`)
+    const fault = { obstacle: await blockKey(instance.redlock, secondKey), key: firstKey }
+    await assertStopsAfterStall(instance, fault, () => checkOut(new Set(books)))
     assert.equal(await countSales(books), 0)
 
     await checkOut(new Set(books))
@@ -222,8 +225,8 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
 
   test('a sale of product.service.ts stops waiting for a restock', async (t) => {
     const app = await startService(t, ['product.service.js'], db)
-    const restock = await blockKey(app.redlock, 'lock:product:shirt')
-    await assertStopsAfterStall(app, restock, () => app.service.sell('shirt', 'red'))
+    const fault = { obstacle: await blockKey(app.redlock, 'lock:product:shirt'), key: 'lock:variant:shirt:red' }
+    await assertStopsAfterStall(app, fault, () => app.service.sell('shirt', 'red'))
   })
 
   /** Runs `use` with a product that has one variant of the same name, and checks that its stock stays as it is. */
@@ -235,8 +238,8 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
 
   test('a sale of the product recipe stops waiting for a restock', async (t) => {
     const app = await startService(t, ['product.js'], db)
-    const restock = await blockKey(app.redlock, 'lock:product:hat')
-    await assertStockStays('hat', (id) => assertStopsAfterStall(app, restock, () => app.service.sell(id, id)))
+    const fault = { obstacle: await blockKey(app.redlock, 'lock:product:hat'), key: 'lock:variant:hat' }
+    await assertStockStays('hat', (id) => assertStopsAfterStall(app, fault, () => app.service.sell(id, id)))
   })
 
   test('a sale of the product recipe that has read the stock does not change it', async (t) => {
@@ -245,13 +248,15 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
       query: (sql, values) => db.query(sql, values).finally(() => /^SELECT/.test(sql) && gate.pass()),
     }
     const app = await startService(t, ['product.js'], slowReads)
-    await assertStockStays('cap', (id) => assertStopsAfterStall(app, gate, () => app.service.sell(id, id)))
+    const fault = { obstacle: gate, key: 'lock:product:cap' } // the method can only check its inner lock
+    await assertStockStays('cap', (id) => assertStopsAfterStall(app, fault, () => app.service.sell(id, id)))
   })
 
   test('a restock of the product recipe does not write what it has counted', async (t) => {
     const gate = createGate()
     const count = () => gate.pass().then(() => 99)
     const app = await startService(t, ['product.js'], db)
-    await assertStockStays('tie', (id) => assertStopsAfterStall(app, gate, () => app.service.restock(id, count)))
+    const fault = { obstacle: gate, key: 'lock:product:tie' }
+    await assertStockStays('tie', (id) => assertStopsAfterStall(app, fault, () => app.service.restock(id, count)))
   })
 })
