@@ -44,8 +44,11 @@ before(async () => {
 })
 
 after(async () => {
-  await connection?.close()
-  broker?.stop()
+  try {
+    await connection?.close()
+  } finally {
+    broker?.stop()
+  }
 })
 
 /** The instances of the consumer, with a Redis and empty queues. */
@@ -101,7 +104,7 @@ class Service {
 const eventually = (condition) => waitFor(condition, { deadline: DEADLINE_MS, every: 20 })
 const range = (length) => Array.from({ length }, (_, i) => i)
 const toEvent = (pattern, data) => JSON.stringify({ pattern, data })
-const toOrder = (orderId, account = orderId) => toEvent('order.placed', { account, orderId })
+const toOrder = (id, account = id) => toEvent('order.placed', { id, account })
 
 async function publish(bodies) {
   for (const body of bodies) channel.sendToQueue('orders', Buffer.from(body))
@@ -173,8 +176,8 @@ test('more malformed messages than prefetchCount are dead-lettered, and do not h
   const service = await Service.open(t)
   const orders = range(PREFETCH)
   const malformed = range(PREFETCH + 1).flatMap((i) => [
-    toEvent('order.placed', { account: `refused by the pipe ${i}` }),
-    toEvent('order.returned', { note: `refused by the key function ${i}` }),
+    toEvent('order.placed', null), // the key function throws
+    toEvent('order.returned', { account: `refused by the pipe ${i}` }),
     toEvent(`unknown pattern ${i}`, {}),
     `no JSON ${i}`,
   ])

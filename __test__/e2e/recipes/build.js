@@ -10,9 +10,12 @@ const { compile } = require('../../../testbed/compilers')
 
 const copied = path.join(root, 'examples/recipes')
 
-/** Resolves with the folder of the compiled `files`, which may be, or import, the named samples of `pages`. */
-async function buildService(files, pages = []) {
-  const { folder } = await makeWorkspace()
+/**
+ * Resolves with the folder of the compiled `files`, which may be, or import, the named samples of `pages`. `packages`
+ * replaces the packages that `makeWorkspace` installs.
+ */
+async function buildService(files, pages = [], packages = undefined) {
+  const { folder } = await makeWorkspace(packages)
   for (const code of [path.join(__dirname, 'service'), copied]) fs.cpSync(code, folder, { recursive: true })
   for (const { name, code } of readSamples(pages)) {
     if (name) fs.writeFileSync(path.join(folder, name), code)

@@ -5,6 +5,9 @@
 const { test } = require('node:test')
 const { buildService } = require('./build')
 
-test('the samples of the RabbitMQ recipe compile', async () => {
-  await buildService(['main.ts'], ['docs/recipes/rabbitmq.md'])
-})
+for (const version of [10, 11, 12]) {
+  test(`the samples of the RabbitMQ recipe compile with Nest ${version}`, async () => {
+    const packages = { '.': ['@types'], [`testbed/packages/nest-${version}`]: ['@nestjs', 'reflect-metadata', 'rxjs'] }
+    await buildService(['main.ts'], ['docs/recipes/rabbitmq.md'], packages)
+  })
+}

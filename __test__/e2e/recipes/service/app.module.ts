@@ -1,13 +1,13 @@
-// The application around the samples of docs/recipes/rabbitmq.md, for __test__/nightly/rabbitmq.test.js.
+// The module that main.ts of docs/recipes/rabbitmq.md imports, for __test__/nightly/rabbitmq.test.js.
 //
-// It prints a line for each step of a message, such as `shipped 7`. No shipment ends before the test has sent a message.
+// It prints a line for each step of a message, such as `shipped 7`. No shipment ends before the test allows it over IPC.
 
 import 'reflect-metadata'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type CanActivate, Controller, Module, UseInterceptors } from '@nestjs/common'
+import { type CanActivate, Controller, Module, ParseIntPipe, UseInterceptors } from '@nestjs/common'
 import { APP_GUARD } from '@nestjs/core'
-import { EventPattern } from '@nestjs/microservices'
+import { EventPattern, Payload } from '@nestjs/microservices'
 import { RedlockModule, WithLock } from 'quorlock/nestjs'
 import { Acknowledge } from './acknowledge.js'
 import { OrdersController, Shipping } from './orders.controller.js'
@@ -16,7 +16,7 @@ const locks = JSON.parse(process.argv[2] as string)
 
 const printDelivery: CanActivate = {
   canActivate(context) {
-    console.log(`delivered ${context.switchToRpc().getData()?.orderId}`)
+    console.log(`delivered ${context.switchToRpc().getData()?.id}`)
     return true
   },
 }
@@ -38,13 +38,13 @@ const shipping: Shipping = {
   },
 }
 
-/** It has no pipes, so a message without a customer fails in the key function. */
+/** Unlike the page's controller, it has a pipe that a message can fail. */
 @Controller()
 @UseInterceptors(Acknowledge)
 class ReturnsController {
   @EventPattern('order.returned')
-  @WithLock((order: { customer: { id: number } }) => `lock:account:${order.customer.id}`, { wait: Infinity })
-  async takeBack(_order: { customer: { id: number } }) {}
+  @WithLock((account: number) => `lock:account:${account}`, { wait: Infinity })
+  async takeBack(@Payload('account', ParseIntPipe) _account: number) {}
 }
 
 @Module({
