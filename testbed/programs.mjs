@@ -9,6 +9,8 @@ const DEBIAN_POSTGRES = '/usr/lib/postgresql'
 /** Where `npm run setup -- rabbitmq` installs the broker and its Erlang. */
 export const RABBITMQ_FOLDER = fileURLToPath(new URL('packages/rabbitmq', import.meta.url))
 
+export const isRabbitmqInstalled = () => isExecutable(join(RABBITMQ_FOLDER, 'bin', 'rabbitmq-server'))
+
 /** Returns the program's path, or null. If Debian has several versions installed, it chooses the newest. */
 export function findProgram(name) {
   return (

@@ -2,23 +2,26 @@
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { freePort } from './ports.js'
-import { RABBITMQ_FOLDER } from './programs.mjs'
+import { isRabbitmqInstalled, RABBITMQ_FOLDER } from './programs.mjs'
 import { waitFor } from './wait.js'
 
 const START_LIMIT_MS = 300_000
 const COMMAND_LIMIT_MS = 120_000
+
+/** Without these flags, Erlang spins on every core while it waits. */
+const NO_SPINNING = '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none'
 
 // The broker has a process group of its own, which Ctrl-C does not reach. It stops at the 'exit' event instead.
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 /** Resolves with the broker's `url`, with `stop`, and with `runShell`, in whose commands `rabbitmqctl` leads to it. */
 export async function startRabbitmq() {
-  if (!existsSync(RABBITMQ_FOLDER)) throw new Error('RabbitMQ is not installed. Run: npm run setup -- rabbitmq')
+  if (!isRabbitmqInstalled()) throw new Error('RabbitMQ is not installed. Run: npm run setup -- rabbitmq')
 
   const folder = mkdtempSync(join(tmpdir(), 'quorlock-rabbitmq-'))
   const port = await freePort()
@@ -83,8 +86,7 @@ async function configure(folder, port) {
     RABBITMQ_ENABLED_PLUGINS_FILE: join(folder, 'enabled_plugins'),
     RABBITMQ_MNESIA_BASE: folder,
     RABBITMQ_LOG_BASE: folder,
-    RABBITMQ_CTL_ERL_ARGS: '-kernel inet_dist_use_interface {127,0,0,1}', // rabbitmqctl listens too
-    // Without these, Erlang spins on every core while it waits.
-    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none',
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: NO_SPINNING,
+    RABBITMQ_CTL_ERL_ARGS: `${NO_SPINNING} -kernel inet_dist_use_interface {127,0,0,1}`, // rabbitmqctl listens too
   }
 }

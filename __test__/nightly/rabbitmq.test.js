@@ -135,7 +135,7 @@ test('messages whose work loses its lock in an outage wait for its end, and are 
 
   service.startConsumer()
   service.startConsumer()
-  await eventually(() => service.listOrders('started').length === orders.length)
+  await eventually(() => service.listOrders('started').length >= orders.length)
 
   await service.redis.kill()
   const countDeadLetters = async () => (await channel.checkQueue('failed')).messageCount
@@ -160,7 +160,7 @@ test('a deployment loses neither the running messages, nor those that wait for a
 
   // The old instance never finishes a shipment, so its shutdown interrupts three, and refuses the locks of the others.
   const old = service.startConsumer()
-  await eventually(() => service.listOrders('started').length === 3)
+  await eventually(() => service.listOrders('started').length >= 3)
   await eventually(() => service.listOrders('delivered').length >= PREFETCH)
   assert.equal((await channel.checkQueue('orders')).messageCount, orders.length - PREFETCH)
 

@@ -3,7 +3,7 @@
 
 import { existsSync, lstatSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { findProgram, RABBITMQ_FOLDER } from '../../testbed/programs.mjs'
+import { findProgram, isRabbitmqInstalled, RABBITMQ_FOLDER } from '../../testbed/programs.mjs'
 import { root } from './addon.mjs'
 import { runCommand } from './command.mjs'
 
@@ -87,7 +87,7 @@ export async function ensurePromtool() {
  * conda-forge stays in one folder.
  */
 export async function ensureRabbitmq() {
-  if (existsSync(join(RABBITMQ_FOLDER, 'bin', 'rabbitmq-server'))) return
+  if (isRabbitmqInstalled()) return
 
   const installer = findProgram('micromamba') ?? findProgram('conda')
   if (!installer) {
