@@ -17,8 +17,8 @@ export class Acknowledge implements NestInterceptor {
       tap({
         complete: () => channel.ack(message),
         error: (error) => {
-          // A lost lock can also surface as an AbortError, so after its
-          // first delivery, a message is requeued whatever the error.
+          // A lost lock can also surface as an AbortError, so any error
+          // requeues a message that is on its first delivery.
           const requeue = isLockError(error) || !message.fields.redelivered
           channel.nack(message, false, requeue)
         },
