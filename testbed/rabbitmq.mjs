@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
+import { exitOnInterruption } from './interruption.js'
 import { freePort } from './ports.js'
 import { isRabbitmqInstalled, RABBITMQ_FOLDER } from './programs.mjs'
 import { waitFor } from './wait.js'
@@ -15,9 +16,6 @@ const COMMAND_LIMIT_MS = 120_000
 
 /** Without these flags, Erlang spins on every core while it waits. */
 const NO_SPINNING = '+S 1 +sbwt none +sbwtdcpu none +sbwtdio none'
-
-// The broker has a process group of its own, which Ctrl-C does not reach. It stops at the 'exit' event instead.
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 /** Resolves with the broker's `url`, with `stop`, and with `runShell`, in whose commands `rabbitmqctl` leads to it. */
 export async function startRabbitmq() {
@@ -48,6 +46,8 @@ export async function startRabbitmq() {
     for (const child of children.filter(isRunning)) process.kill(-child.pid, 'SIGKILL')
     rmSync(folder, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   }
+  // The broker has a process group of its own, which the terminal's signals do not reach.
+  exitOnInterruption()
   process.on('exit', stop)
 
   const runShell = (command) => promisify(execFile)('sh', ['-c', command], { env, timeout: COMMAND_LIMIT_MS })

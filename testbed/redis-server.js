@@ -1,13 +1,14 @@
 'use strict'
 
-// Runs a real redis-server on a free port, in its own temporary folder. The server ends with stop(), when this process
-// exits, and on SIGINT and SIGTERM.
+// Runs a real redis-server on a free port, in its own temporary folder. The server ends with stop(), or when this
+// process exits or is interrupted.
 
 const { spawn, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { once } = require('node:events')
+const { exitOnInterruption } = require('./interruption')
 const { RespClient } = require('./resp')
 const { freePort } = require('./ports')
 const { waitFor } = require('./wait')
@@ -17,16 +18,9 @@ const BINARY = process.env.QUORLOCK_TEST_REDIS_SERVER || 'redis-server'
 const REDIS_CLI = BINARY.replace(/server$/, 'cli')
 const running = new Set()
 
-function killAll() {
+process.on('exit', () => {
   for (const server of running) server.destroy()
-}
-process.on('exit', killAll)
-for (const signal of ['SIGINT', 'SIGTERM']) {
-  process.once(signal, () => {
-    killAll()
-    process.kill(process.pid, signal)
-  })
-}
+})
 
 class RedisServer {
   #child
@@ -36,6 +30,7 @@ class RedisServer {
   #shouldBeRunning = false
 
   constructor(options) {
+    exitOnInterruption()
     this.#options = options
     this.port = options.port
     this.dir = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-redis-'))

@@ -1,11 +1,12 @@
-// Runs a server as a child process in its own temporary directory, until stop() is called or this process exits. A
-// fatal signal would leave the server running, so a program that starts servers must handle signals by exiting.
+// Runs a server as a child process in its own temporary directory, until stop() is called, or this process exits or is
+// interrupted.
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chownSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { exitOnInterruption } from './interruption.js'
 import { findProgram } from './programs.mjs'
 
 const START_LIMIT_MS = 60_000
@@ -19,6 +20,7 @@ export class Server {
   #end = () => this.#destroy()
 
   constructor(name, stopSignal) {
+    exitOnInterruption()
     this.name = name
     this.#stopSignal = stopSignal
     // Only its owner can enter the folder, so nobody else reaches the socket inside.

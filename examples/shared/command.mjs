@@ -1,6 +1,7 @@
-// Parses the options of the commands that start the examples, and handles Ctrl-C.
+// Parses the options of the commands that start the examples, and handles Ctrl-C and a closed terminal.
 
 import { parseArgs } from 'node:util'
+import { exitOnInterruption } from '../../testbed/interruption.js'
 
 /**
  * Parses the command line. Exits after printing the help, or if an option is invalid.
@@ -11,9 +12,8 @@ import { parseArgs } from 'node:util'
  * @param {string[]} flags the options without a value
  */
 export function readOptions(help, numbers, flags) {
-  // exit() runs the exit handlers that kill servers and processes, so Ctrl-C ends everything at once.
-  process.on('SIGTERM', () => process.exit(143))
-  process.on('SIGINT', () => process.exit(130))
+  exitOnInterruption()
+
   const options = { help: { type: 'boolean', short: 'h' } }
   for (const name of flags) options[name] = { type: 'boolean' }
   for (const name of Object.keys(numbers)) options[name] = { type: 'string' }

@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import { root } from './addon.mjs'
 
 const killGraceMs = 5000
+const interruptions = ['SIGHUP', 'SIGINT', 'SIGTERM']
 
 /**
  * Resolves with `{ code, output, timedOut }` and never rejects. If the program cannot be started, the code is 127. With
@@ -42,8 +43,13 @@ export async function runCommand(command, args, options = {}) {
     // The terminal already delivers Ctrl-C to children in our own process group.
     if (grouped || signal !== 'SIGINT') kill(signal)
   }
-  process.on('SIGINT', onSignal)
-  process.on('SIGTERM', onSignal)
+  for (const signal of interruptions) process.on(signal, onSignal)
+
+  // In a test that has started servers, an earlier listener exits before ours can pass the signal on.
+  const onExit = () => {
+    if (!interrupted) kill('SIGTERM')
+  }
+  process.on('exit', onExit)
 
   let timedOut = false
   let killTimer
@@ -63,7 +69,7 @@ export async function runCommand(command, args, options = {}) {
   } finally {
     clearTimeout(timeoutTimer)
     clearTimeout(killTimer)
-    process.off('SIGINT', onSignal)
-    process.off('SIGTERM', onSignal)
+    for (const signal of interruptions) process.off(signal, onSignal)
+    process.off('exit', onExit)
   }
 }

@@ -8,12 +8,13 @@ const path = require('node:path')
 const { createRequire } = require('node:module')
 const { pathToFileURL } = require('node:url')
 const { Child } = require('../../../testbed/child')
+const { exitOnInterruption } = require('../../../testbed/interruption')
 const { waitFor } = require('../../../testbed/wait')
 
 const EXAMPLES = path.join(__dirname, '../../../examples')
 
 // Servers and child processes are stopped by exit handlers, which a signal alone would skip.
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+exitOnInterruption()
 
 /** Waits for a condition. The deadline only ends a test that has failed. */
 const waitUntil = (condition, what) => waitFor(condition, { deadline: 120_000, every: 20, what })

@@ -54,7 +54,7 @@ function prepare(t) {
 }
 
 describe('the policy for services', { skip: process.platform !== 'linux' && 'only Debian has one' }, () => {
-  for (const signal of [undefined, 'SIGINT', 'SIGTERM']) {
+  for (const signal of [undefined, 'SIGHUP', 'SIGINT', 'SIGTERM']) {
     test(`it stops the service during the installation, and is gone after ${signal ?? 'its end'}`, async (t) => {
       const { policy, beginInstallation, endInstallation, runWithNothingToInstall } = prepare(t)
       const { child, closed, verdict } = await beginInstallation()

@@ -6,9 +6,6 @@ const { before, after } = require('node:test')
 const { Pool, Client } = require('../../../testbed/peers').loadTool('pg')
 const { PostgresLockProvider } = require('../../../dist/postgres')
 
-// The server stops at the 'exit' event, which does not come when a signal ends the process.
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
-
 async function startPostgres() {
   const { startPostgres: start } = await import('../../../testbed/postgres.mjs')
   return start()
