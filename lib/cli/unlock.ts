@@ -198,6 +198,9 @@ async function confirm(name: string): Promise<boolean> {
   }
 
   const terminal = createInterface({ input: process.stdin, output: process.stdout })
+  // After Ctrl+Z and `fg`, readline leaves its input paused, so the process would exit with 0 without an answer.
+  terminal.on('SIGCONT', () => terminal.resume())
+
   try {
     const expected = escapeControlChars(name).trim()
     const input = await terminal.question(`Type ${expected} to confirm: `)

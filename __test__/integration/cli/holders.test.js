@@ -15,6 +15,23 @@ const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { sleep, waitFor } = require('../../../testbed/wait')
 const { runForJson, main, quorlock, startProcess } = require('./command')
 
+const QUORLOCK = `"${process.execPath}" "${main}"`
+const CTRL_Z = '\x1a'
+
+/** Runs a shell command in a terminal, where `unlock` asks for confirmation. `shown` is its output so far. */
+function runInTerminal(t, urls, command) {
+  // The user's own shell may have another syntax, and a dumb terminal has no line editing.
+  const env = { ...process.env, SHELL: '/bin/sh', TERM: 'xterm', QUORLOCK_NODES: urls.join() }
+  const child = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], { env })
+  t.after(() => child.kill('SIGKILL'))
+
+  const terminal = { shown: '', type: (keys) => child.stdin.write(keys), closed: once(child, 'close') }
+  child.stdout.on('data', (text) => {
+    terminal.shown += text
+  })
+  return terminal
+}
+
 describe('quorlock list, inspect, unlock', () => {
   const cluster = useCluster(3)
 
@@ -361,19 +378,32 @@ describe('quorlock list, inspect, unlock', () => {
     const lock = await redlock.acquire(key, 30_000)
     await waitUntilOnAllNodes(own, key)
     await servers[2].stop()
-    // `script` runs the command in a terminal, so that it asks for confirmation.
-    const words = ['--quiet', '--return', '--command', `"${process.execPath}" "${main}" unlock ${key}`, '/dev/null']
-    const terminal = spawn('script', words, { env: { ...process.env, QUORLOCK_NODES: urls.join() } })
-    let shown = ''
-    terminal.stdout.on('data', (text) => {
-      shown += text
-    })
-    await waitFor(() => shown.includes('to confirm: '))
+    const terminal = runInTerminal(t, urls, `${QUORLOCK} unlock ${key}`)
+    await waitFor(() => terminal.shown.includes('to confirm: '))
     await lock.release()
-    terminal.stdin.write(`${key}\n`)
-    const [code] = await once(terminal, 'close')
-    assert.match(shown, /\nToo late: most nodes no longer have this lock\./)
+    terminal.type(`${key}\n`)
+    const [code] = await terminal.closed
+    assert.match(terminal.shown, /\nToo late: most nodes no longer have this lock\./)
     assert.equal(code, 1)
+  })
+
+  test('quorlock unlock goes on asking after Ctrl-Z and fg', { skip: !hasScript }, async (t) => {
+    const key = uniqueKey('lock')
+    const redlock = await connectAllNodes(t, cluster.urls)
+    const lock = await redlock.acquire(key, 60_000)
+    await waitUntilOnAllNodes(cluster, key)
+
+    // With job control, the shell goes on to its next command when the first is suspended.
+    const terminal = runInTerminal(t, cluster.urls, `set -m; ${QUORLOCK} unlock ${key}; echo suspended; fg`)
+    await waitFor(() => terminal.shown.includes('to confirm: '))
+    terminal.type(CTRL_Z)
+    await waitFor(() => /suspended.*to confirm: /s.test(terminal.shown))
+    terminal.type(`${key}\n`)
+
+    const [code] = await terminal.closed
+    assert.match(terminal.shown, /Force-released on 3 of 3 nodes/)
+    assert.equal(code, 0)
+    await assert.rejects(lock.extend(), { reason: 'revoked' })
   })
 
   test('quorlock unlock leaves the lock in place when it has neither a terminal to ask on nor --yes', async (t) => {
