@@ -78,7 +78,7 @@ export async function openStage({ page, port, look, actions }) {
     }
   }
   tell()
-  const url = `http://localhost:${server.address().port}`
+  const url = `http://${HOST}:${server.address().port}`
   showPage(url)
   return url
 }

@@ -57,6 +57,7 @@ async function launchPage(name) {
 /** Asserts that the program has printed the page's address, and serves the page and the files that it names there. */
 async function assertPageIsServed({ child, url }) {
   await waitUntil(() => child.stdout.includes(`Open ${url},`), 'the address is printed')
+  assert.equal(new URL(url).hostname, '127.0.0.1', 'localhost may lead to another program on [::1]')
   const html = await (await fetch(url)).text()
   assert.match(html, /<title>.+<\/title>/)
 
