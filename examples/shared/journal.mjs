@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /** The columns of {@link Journal.responseTimes}. */
-export const TIMES = ['median ms', '99 % within ms', 'slowest ms']
+export const TIMES = ['p50 ms', 'p99 ms', 'max ms']
 const ASK_AGAIN_MOST_S = 8
 /** A service that has not recovered by then must fail the run instead of hanging it. */
 const GIVE_UP_AFTER_MS = 10 * 60_000

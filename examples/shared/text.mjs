@@ -4,6 +4,8 @@ import { styleText } from 'node:util'
 
 const colours = process.stdout.isTTY && !process.env.NO_COLOR
 const BAR_WIDTH = 30
+// biome-ignore lint/suspicious/noControlCharactersInRegex: a colour code begins with the escape character
+const COLOUR_OR_CHARACTER = /(\x1b\[[\d;]*m)|./gu
 
 export const paint = (style, text) => (colours ? styleText(style, text) : text)
 
@@ -51,12 +53,12 @@ export function listChecks(checks) {
  */
 export function startProgress(line) {
   const { isTTY } = process.stdout
-  const draw = () => process.stdout.write(isTTY ? `\r\x1b[K${line()}` : `${line()}\n`)
+  const draw = () => process.stdout.write(isTTY ? `\r\x1b[K${cutToTerminal(line())}` : `${line()}\n`)
   const timer = setInterval(draw, isTTY ? 100 : 1000).unref() // a run that has failed must not be kept alive by its progress
   return {
     /** Prints a remark above the line. */
     note(text) {
-      process.stdout.write(isTTY ? `\r\x1b[K${text}\n${line()}` : `${text}\n`)
+      process.stdout.write(isTTY ? `\r\x1b[K${text}\n${cutToTerminal(line())}` : `${text}\n`)
     },
     end() {
       clearInterval(timer)
@@ -64,4 +66,17 @@ export function startProgress(line) {
       if (isTTY) process.stdout.write('\n')
     },
   }
+}
+
+/** A line that wraps cannot be overwritten. Its colour codes all stay, so that each colour still ends. */
+function cutToTerminal(line) {
+  const { columns } = process.stdout
+  if (!columns) return line
+
+  let room = columns - 1 // some terminals wrap as soon as the last column is written
+  return line.replace(COLOUR_OR_CHARACTER, (character, colour) => {
+    if (colour) return colour
+    room -= 1
+    return room >= 0 ? character : ''
+  })
 }

@@ -103,4 +103,8 @@ test("the flash sale's load test reports every check as failed and exits with co
 
   const checks = stripVTControlCharacters(log.mock.calls.at(-1).arguments[0])
   assert.match(checks, /^( ✖ .+\n?){15}$/)
+
+  const tables = log.mock.calls.at(-2).arguments[0]
+  assert.match(tables, /the whole sale/)
+  assert.doesNotMatch(tables, /.{81}/, 'the tables must fit 80 columns')
 })

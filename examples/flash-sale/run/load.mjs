@@ -23,7 +23,7 @@ const FAULTS = {
     nodes[0].pause()
     return () => nodes[0].resume()
   },
-  'a lock node is killed, and loses its data': async ({ nodes }) => {
+  'a lock node is killed and wiped': async ({ nodes }) => {
     await nodes[1].kill()
     return () => nodes[1].launch()
   },

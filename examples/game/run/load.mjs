@@ -96,7 +96,7 @@ async function playPhases({ applications, nodes }, database) {
   const successful = (answers) => new Set(answers.flatMap(({ status, i }) => (status < 300 ? i : []))).size
 
   const crowds = {
-    async 'all players travel, and get rewards meanwhile'() {
+    async 'all players travel while they are paid'() {
       await sql(`INSERT INTO players (id) SELECT 'player-' || id FROM generate_series(0, ${PLAYERS - 1}) AS id`)
       await sql(BEGIN_COMBATS, [100, 1, 0])
       await crowd(PLAYERS, (i) => ask(`players/player-${i}/travel`, { town: 'harbour' }))
@@ -106,7 +106,7 @@ async function playPhases({ applications, nodes }, database) {
       await allPaid()
     },
 
-    async '100 players register for each of 20 combats'() {
+    async '20 combats get 100 registrations each'() {
       found.combats = []
       for (let n = 0; n < 20; n++) {
         const [{ id }] = await sql('INSERT INTO combats (turns, turn_ms) VALUES (1, 0) RETURNING id')
@@ -127,7 +127,7 @@ async function playPhases({ applications, nodes }, database) {
       )
     },
 
-    async '30 officers withdraw from each of 20 treasuries'() {
+    async '20 treasuries get 30 withdrawals each'() {
       const guilds = Array.from({ length: 20 }, (_, i) => i + 1)
       const told = await Promise.all(
         guilds.map(async (id) => {
@@ -184,7 +184,7 @@ async function playPhases({ applications, nodes }, database) {
 
   const count = Object.keys({ ...crowds, ...faults }).length
   const progress = startProgress(
-    () => `${bar(journal.faults.length / count)}  ${journal.faults.at(-1)?.name}, ${journal.answers.length} answers`,
+    () => `${bar(journal.faults.length / count)}  ${journal.answers.length} answers, ${journal.faults.at(-1)?.name}`,
   )
   for (const [name, run] of Object.entries(crowds)) await journal.during(name, run)
 
