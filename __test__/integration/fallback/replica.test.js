@@ -16,7 +16,8 @@ before(async () => {
   const { Server } = await import('../../../testbed/server.mjs')
   const launch = async (server) => {
     const data = server.path('data')
-    await server.run('initdb', ['--pgdata', data, '--username', 'test', '--auth', 'trust', '--no-sync'])
+    const options = ['--username', 'test', '--auth', 'trust', '--encoding', 'UTF8', '--locale', 'C', '--no-sync']
+    await server.run('initdb', ['--pgdata', data, ...options])
     fs.writeFileSync(`${data}/standby.signal`, '') // it waits for a primary, and answers reads
     const settings = ['-c', 'listen_addresses=', '-c', `unix_socket_directories=${server.folder}`]
     await server.serve('postgres', ['-D', data, ...settings], /ready to accept read-only connections/)

@@ -14,6 +14,9 @@ import { TestRedlock } from 'quorlock/testing'
 import { of } from 'rxjs'
 import { createDeferred, moduleOf, Recorder } from './support.js'
 
+// The expected times are in UTC, and a job without a `timeZone` follows the machine's.
+process.env.TZ = 'UTC'
+
 const [SECOND, MINUTE, HOUR] = [1000, 60_000, 3_600_000]
 const EVERY_MINUTE = '0 * * * * *'
 
