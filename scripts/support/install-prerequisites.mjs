@@ -122,7 +122,7 @@ export async function ensureRedis() {
   if (process.env.QUORLOCK_TEST_REDIS_SERVER) return // the tests use that server
   let found = await readVersion('redis-server', ['--version'])
   if (!found) {
-    await installDebian(['redis-server'], 'redis-server')
+    await installDebian(['redis-server'], 'redis-server 6.2 or later')
     found = await readVersion('redis-server', ['--version'])
   }
   if (!found || isOlder(found, minimumVersions.redis)) {
@@ -132,17 +132,17 @@ export async function ensureRedis() {
 
 /** PostgreSQL brings both programs: `initdb` makes an empty database, and `postgres` serves it. */
 export async function ensurePostgres() {
-  await ensureServer('postgres', ['postgres', 'initdb'], ['postgresql'], 'PostgreSQL 12')
+  await ensureServer('postgres', ['postgres', 'initdb'], ['postgresql'], 'PostgreSQL 12 or later')
 }
 
 export async function ensurePgbouncer() {
-  await ensureServer('pgbouncer', ['pgbouncer'], ['pgbouncer'], 'PgBouncer 1.12')
+  await ensureServer('pgbouncer', ['pgbouncer'], ['pgbouncer'], 'PgBouncer 1.12 or later')
 }
 
 /** Installs only the server binary, because `mariadb-server` would also add a service, an account and a database. */
 export async function ensureMariadb() {
   if (!findProgram('mariadbd')) assertNoMysql()
-  await ensureServer('mariadb', ['mariadbd'], ['mariadb-server-core'], 'MariaDB 10.6')
+  await ensureServer('mariadb', ['mariadbd'], ['mariadb-server-core'], 'MariaDB 10.6 or later')
 }
 
 /**
@@ -153,7 +153,7 @@ function assertNoMysql() {
   const mysqld = findProgram('mysqld')
   if (!mysqld) return
   throw new SetupError(
-    `MariaDB 10.6 is needed and was not found, and beside ${mysqld} it is not installed from here: that may replace it.\n` +
+    `MariaDB 10.6 or later is needed and was not found, and beside ${mysqld} it is not installed from here: that may replace it.\n` +
       '  Put the folder of a mariadbd on the PATH (that of an archive from mariadb.org will do), or do without:\n' +
       '  only some tests of __test__/e2e need it.',
   )
@@ -165,7 +165,7 @@ async function ensureServer(name, programs, packages, what) {
   if (missing) throw new SetupError(`${missing} was not found, though ${packages.join(' ')} is installed.`)
   const found = await readVersion(findProgram(programs[0]), ['--version'])
   if (!found || isOlder(found, minimumVersions[name])) {
-    throw new SetupError(`${programs[0]} ${found ?? ''} is too old: ${what} or later is needed.`)
+    throw new SetupError(`${programs[0]} ${found ?? ''} is too old: ${what} is needed.`)
   }
 }
 
