@@ -85,6 +85,17 @@ test('three replicas run each tick once, even if the ttl is longer than the peri
   assert.deepEqual([runs, getProblems()], [['12:00:31', '12:00:32', '12:00:33'], []])
 })
 
+test('a replica whose job is disabled leaves every tick to the others', async (t) => {
+  const { addReplica, pass } = createCluster(t)
+  const api = createJob('* * * * * *', { disabled: true })
+  const worker = createJob('* * * * * *')
+  await addReplica(api.Job)
+  await addReplica(worker.Job)
+
+  await pass(3 * SECOND, SECOND)
+  assert.deepEqual([api.runs, worker.runs], [[], ['12:00:31', '12:00:32', '12:00:33']])
+})
+
 test('a job that throws is logged by the scheduler, and no other replica repeats its tick', async (t) => {
   const { addReplica, pass, getProblems } = createCluster(t)
   const { Job, runs } = createJob(EVERY_MINUTE, {}, () => Promise.reject(new Error('of the job')))
