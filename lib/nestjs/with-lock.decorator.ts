@@ -115,10 +115,10 @@ export const isLockingEnabled = (): boolean => WithLock.enabled
  * @param key What to lock, or a function that computes it from the method's arguments and `this`.
  * @throws {TypeError | RangeError} When the class is declared, for the same reasons as {@link WithLock}.
  * @example
- * Write `@TryWithLock('lock:catalog:rebuild', { ttl: 5000 })` above this method:
+ * Write `@TryWithLock('lock:carts:cleanup', { ttl: 5000 })` above this method:
  * ```ts
- * async rebuild(): Promise<number | undefined> {
- *   return await indexAllProducts()
+ * async cleanUp(): Promise<number | undefined> {
+ *   return await deleteExpiredCarts()
  * }
  * ```
  */

@@ -83,11 +83,11 @@ export default {
     assert.match(await readAfterWait(redlock, 'lock:orders', () => request('orders')), /sold/)
   },
 
-  'catalog.controller.ts': async ({ CatalogController }, tools) => {
-    const { redlock, request } = await serve({ controllers: [CatalogController] }, tools)
-    const reindex = async () => (await request('catalog/reindex')).text()
-    assert.equal(await redlock.withLock('lock:catalog:index', 60_000, reindex), 'already running')
-    assert.equal(await reindex(), 'rebuilt')
+  'carts.controller.ts': async ({ CartsController }, tools) => {
+    const { redlock, request } = await serve({ controllers: [CartsController] }, tools)
+    const cleanUp = async () => (await request('carts/cleanup')).text()
+    assert.equal(await redlock.withLock('lock:carts:cleanup', 60_000, cleanUp), 'already running')
+    assert.equal(await cleanUp(), 'deleted')
   },
 
   'filters.ts': async ({ addLockFilter }, { require, load }) => {
