@@ -9,7 +9,7 @@ const { test } = require('node:test')
 const { makeWorkspace, readSamples, withNodes, withPatientTimeouts } = require('../docs/samples')
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
-const { waitFor } = require('../../../testbed/wait')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 
@@ -42,7 +42,7 @@ test('with the documented node-cron recipe, a tick stays taken after its process
 
   for (const expected of ['true\n', 'false\n']) {
     const [child] = await startSample(t, 1, (code) => code + ending)
-    const { stdout, stderr } = await child.ended
+    const { stdout, stderr } = await withTimeout(60_000, child.ended, 'the sample')
     assert.equal(stdout, expected, stderr)
   }
 })

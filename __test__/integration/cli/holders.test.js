@@ -12,7 +12,7 @@ const { waitUntilFree, waitUntilOnAllNodes } = require('../../faults/fault')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../../helpers/quorlock')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
-const { sleep, waitFor } = require('../../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { runForJson, main, quorlock, startProcess } = require('./command')
 
 const QUORLOCK = `"${process.execPath}" "${main}"`
@@ -382,7 +382,7 @@ describe('quorlock list, inspect, unlock', () => {
     await waitFor(() => terminal.shown.includes('to confirm: '))
     await lock.release()
     terminal.type(`${key}\n`)
-    const [code] = await terminal.closed
+    const [code] = await withTimeout(60_000, terminal.closed, 'the command')
     assert.match(terminal.shown, /\nToo late: most nodes no longer have this lock\./)
     assert.equal(code, 1)
   })
@@ -400,7 +400,7 @@ describe('quorlock list, inspect, unlock', () => {
     await waitFor(() => /suspended.*to confirm: /s.test(terminal.shown))
     terminal.type(`${key}\n`)
 
-    const [code] = await terminal.closed
+    const [code] = await withTimeout(60_000, terminal.closed, 'the command')
     assert.match(terminal.shown, /Force-released on 3 of 3 nodes/)
     assert.equal(code, 0)
     await assert.rejects(lock.extend(), { reason: 'revoked' })
