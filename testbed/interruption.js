@@ -17,7 +17,8 @@ function exitOnInterruption() {
     process.on(signal, () => process.exit(128 + constants.signals[signal]))
   }
 
-  // A test file may find its runner gone before it sees the signal. The failed write would end it without the event too.
+  // A test file writes its results to the test runner, which a closed terminal may end first. Unless we handle the
+  // failed write, the file crashes without an 'exit' event, before it has seen the signal.
   process.stdout.on('error', () => process.exit(1))
 }
 

@@ -68,7 +68,10 @@ export function startProgress(line) {
   }
 }
 
-/** A line that wraps cannot be overwritten. Its colour codes all stay, so that each colour still ends. */
+/**
+ * Cuts a line to the terminal's width, because one that wraps cannot be overwritten. Colour codes take no room, and are
+ * kept even after the cut, so that each colour is still switched off.
+ */
 function cutToTerminal(line) {
   const { columns } = process.stdout
   if (!columns) return line
