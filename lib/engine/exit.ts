@@ -19,7 +19,7 @@ export function watchExit(): void {
   if (isExitWatched) return
   isExitWatched = true
 
-  getExitHooks().push(releaseAll)
+  getExitHooks().push(shutDownClients)
 }
 
 function getExitHooks(): (() => void)[] {
@@ -34,7 +34,7 @@ function getExitHooks(): (() => void)[] {
   return hooks
 }
 
-function releaseAll(): void {
+function shutDownClients(): void {
   const deadline = now() + TIMING.exitBudget
 
   for (const client of openCompletionQueue().completionQueue.clients()) {

@@ -186,7 +186,7 @@ fn closing_a_client_leaves_its_lock_held_for_its_ttl_taken_even_if_the_job_is_st
         }
 
         let now = fixture.now;
-        fixture.engine.release_all(now, &mut fixture.platform, 0);
+        fixture.engine.end_calls(now, &mut fixture.platform, 0);
         fixture.settle();
         assert_eq!(fixture.count_nodes_with("k"), 3);
 

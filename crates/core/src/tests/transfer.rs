@@ -120,7 +120,7 @@ fn a_ticket_that_is_confirmed_after_the_lock_has_expired_does_not_count() {
 fn a_transfer_whose_client_closes_frees_the_key() {
     let mut fixture = Fixture::new(3);
     fixture.begin_transfer();
-    fixture.engine.release_all(fixture.now, &mut fixture.platform, 0);
+    fixture.engine.end_calls(fixture.now, &mut fixture.platform, 0);
     fixture.settle();
     assert_eq!(fixture.count_nodes_with("k"), 0);
 }
