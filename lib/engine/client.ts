@@ -98,6 +98,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       onStateChange: () => emitter.reportPartitionChange(this),
       onPanic: (message) => this.#handlePanic(message),
     })
+    settings.fakeCluster?.retain(this)
     watchExit()
   }
 

@@ -43,6 +43,7 @@ export class FakeCluster implements TestCluster {
   readonly #parent: FakeCluster | undefined
   /** The clusters of `'local'` fallbacks, by the scope of their primary. */
   readonly #fallbackClusters = new Map<string, FakeCluster>()
+  readonly #retainedClients: object[] = []
   #timers: Timer[] = []
   /** Resolves when the latest step has ended, even if it failed. */
   #lastStep: Promise<void> = Promise.resolve()
@@ -72,6 +73,11 @@ export class FakeCluster implements TestCluster {
   /** Starts a native client on the nodes and the clock of this cluster. */
   startEngine(config: ClientConfig, queueNumber: number): NativeClient {
     return this.#native.client(config, queueNumber)
+  }
+
+  /** A client that is garbage-collected leaves its locks on the nodes, where `reset()` could no longer end them. */
+  retain(client: object): void {
+    this.#retainedClients.push(client)
   }
 
   /** The cluster for a `'local'` fallback. Its time advances with this one's, and its single node never fails. */
