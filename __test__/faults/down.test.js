@@ -187,10 +187,11 @@ test('close() waits until a briefly frozen node has executed all releases', asyn
   const locks = await Promise.all(Array.from({ length: 20_000 }, (_, i) => redlock.acquire(`${key}${i}`, 600_000)))
 
   frozen.pause()
+  const releases = locks.map((lock) => lock.release())
   const closed = redlock.close({ timeout: 0 })
   await time.advance(1)
   await waitFor(() => hasNoLeftoverKeys(others), { deadline: 60_000, every: 100 })
-  await Promise.all(locks.map((lock) => lock.release())) // waits for the quorum's replies to close()'s releases
+  await Promise.all(releases) // waits for the quorum's replies
   await time.advance(1000)
   const stateWhileFrozen = await getStateAfter(0, closed)
 

@@ -98,7 +98,9 @@ describe('close() beside silent nodes, in virtual time', () => {
       const time = useVirtualTime(t)
       const { nodes, redlock } = await setUp(t, NEVER_DOWN)
       const lock = await redlock.acquire(uniqueKey(), 60_000)
+      const finished = await redlock.acquire(uniqueKey(), 60_000)
       for (const { proxy } of nodes) proxy.toClient.hold()
+      finished.release()
       await time.advance(1000)
 
       const closing = outcome(redlock.close({ timeout }))
@@ -113,6 +115,18 @@ describe('close() beside silent nodes, in virtual time', () => {
       assert.equal(closing.state, 'resolved')
     })
   }
+
+  test('close() does not wait for silent nodes on behalf of a lock that it leaves to expire', async (t) => {
+    const time = useVirtualTime(t)
+    const { nodes, redlock } = await setUp(t, NEVER_DOWN)
+    const lock = await redlock.acquire(uniqueKey(), 60_000)
+    for (const { proxy } of nodes) proxy.toClient.hold()
+    const extending = outcome(lock.extend())
+
+    const closing = outcome(redlock.close({ timeout: 1000 }))
+    await time.advance(1000)
+    assert.deepEqual([closing.state, extending.error?.reason], ['resolved', 'closed'])
+  })
 
   test('close() also waits for the last node, although a quorum has confirmed the releases', async (t) => {
     const time = useVirtualTime(t)

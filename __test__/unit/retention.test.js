@@ -9,8 +9,10 @@ const { createServer } = require('node:net')
 const { test } = require('node:test')
 const { setFlagsFromString } = require('node:v8')
 const { runInNewContext } = require('node:vm')
+const { LockHandle } = require('../../dist/lock/handle')
 const { attachLogger } = require('../../dist/nestjs/logger')
 const { PARTS } = require('../../dist/runtime/symbols')
+const { TestRedlock } = require('../../dist/testing')
 const { createRedlock, uniqueKey, FallbackLock, Redlock } = require('../helpers/quorlock')
 const { freePort } = require('../../testbed/ports')
 const { sleep, waitFor } = require('../../testbed/wait')
@@ -52,6 +54,34 @@ test('an unreferenced FallbackLock is garbage-collected even during an outage', 
   const createAndDrop = async () => {
     const redlock = new Redlock({ nodes: url })
     await new FallbackLock(redlock, 'local').withLock(uniqueKey(), 5000, () => {})
+    return new WeakRef(redlock[PARTS]().source)
+  }
+
+  assert.ok(await isCollected(await createAndDrop()))
+})
+
+test('an unreferenced Redlock is garbage-collected once its last lock, which was left to expire, has ended', async () => {
+  const createAndDrop = async () => {
+    const redlock = new Redlock({ nodes: 'memory' })
+    const lock = await redlock.acquire(uniqueKey(), 200, { renew: true, wait: 60_000 })
+    await sleep(0) // the instance is idle from here on
+    LockHandle.getLease(lock).abandon()
+    return new WeakRef(redlock[PARTS]().source)
+  }
+
+  assert.ok(await isCollected(await createAndDrop()))
+})
+
+test('an unreferenced TestRedlock lives as long as its nodes, so that reset() still frees its lock', async () => {
+  const createAndDrop = async () => {
+    const redlock = new TestRedlock()
+    await new TestRedlock({ with: redlock }).acquire('key', 60_000)
+    for (let i = 0; i < 3; i += 1) await sleep(10).then(collectGarbage)
+
+    await redlock.reset()
+    assert.equal(await redlock.isLocked('key'), false)
+
+    await redlock.acquire('key', 60_000)
     return new WeakRef(redlock[PARTS]().source)
   }
 

@@ -449,7 +449,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   /**
    * Shuts the instance down gracefully. New and waiting calls are rejected at once with a {@link RedlockClosedError},
    * while current holders, including running `withLock` callbacks, get up to `timeout` to finish. Locks that are still
-   * held after that are released, and their signals abort. Calling `close()` again returns the same promise.
+   * held after that are left to expire, and their signals abort. Only locks in memory or in Postgres are freed instead.
+   * Calling `close()` again returns the same promise.
    *
    * It then waits for the nodes to confirm the releases. Even if they hang, it ends after `timeout` or four seconds,
    * whichever is longer, plus half a second.
@@ -459,8 +460,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * Do not await `close()` inside a `withLock` callback, because it waits for that callback, even if the lock has been
    * lost.
    *
-   * If you never call `close()`, the instance spends up to 100 ms trying to release its locks when the process or
-   * worker thread exits. It cannot do so if a signal kills the process.
+   * If you never call `close()`, the instance spends up to 100 ms on its last releases when the process or worker
+   * thread exits. Locks that you have not released are left to expire then, too.
    *
    * @example
    * ```ts

@@ -1,10 +1,10 @@
 // The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
 // surrounding transaction commits.
 //
-// It works by wrapping the user's callback in one that lasts until `release` is called. To the source this is an
+// It works by wrapping the user's callback in one that lasts until the lock has ended. To the source this is an
 // ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon
-// as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
-// here, and a later loss is reported as it is for any call without that option.
+// as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied here, and a later
+// loss is reported as it is for any call without that option.
 
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
@@ -35,14 +35,24 @@ export function withDeferredRelease<T>(
   return new Promise((resolve, reject) => {
     const holdUntilReleased = async (lock: Lock) => {
       const lease = LockHandle.getLease(lock)
-      const released = createDeferred<void>()
-      // Users pass `release` directly to other hooks, which may call it with arguments.
-      const release = () => released.resolve()
+      const lockEnded = whenAborted(lease.signal)
 
-      // Nobody has to release a lock that has ended, and it may be lost already.
-      const { signal } = lease
-      signal.addEventListener('abort', release, { once: true })
-      if (signal.aborted) release()
+      // The holder is done once the callback has ended and `release` has been called. The lock then ends without any
+      // `await`, because the process may exit on the next line.
+      let hasCallbackEnded = false
+      let isReleaseRequested = false
+      const finishIfDone = () => {
+        if (hasCallbackEnded && isReleaseRequested) lease.finish()
+      }
+      const onCallbackEnd = () => {
+        hasCallbackEnded = true
+        finishIfDone()
+      }
+      // Users pass `release` directly to other hooks, which may call it with arguments.
+      const release = () => {
+        isReleaseRequested = true
+        finishIfDone()
+      }
 
       // The hook runs first, so that `fn` is never called if the hook throws.
       const result = createDeferred<T>()
@@ -51,10 +61,13 @@ export function withDeferredRelease<T>(
 
       const checkedResult = throwIfLost ? rejectIfLost(lease, result.promise) : result.promise
       const callerResult = resolveCallerResult(checkedResult, hookResult)
+      const callbackEnded = callerResult.then(onCallbackEnd, onCallbackEnd)
       callerResult.then(resolve, reject)
       releaseIfHookRejects(hookResult, result.promise, release, emitter)
 
-      await Promise.allSettled([callerResult, released.promise])
+      // Nobody has to release a lock that has been lost, but the transaction may still need the keys that remain.
+      await Promise.all([callbackEnded, lockEnded])
+      lease.abandon()
     }
 
     // This settles the call only if `fn` never ran. It then rejects, or resolves with the undefined of a skipped
@@ -62,6 +75,11 @@ export function withDeferredRelease<T>(
     const call = hold(holdUntilReleased) as Promise<T>
     call.then(resolve, reject)
   })
+}
+
+function whenAborted(signal: AbortSignal): Promise<unknown> {
+  if (signal.aborted) return Promise.resolve()
+  return new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }))
 }
 
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */

@@ -108,6 +108,14 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return sharded ? names.map((name, node) => this.#nativeClient.shard(node) ?? name) : names
   }
 
+  /**
+   * Locks in memory are freed when they are lost or closed, instead of being left to expire. Otherwise a lock that one
+   * of a user's tests leaves behind would block the next.
+   */
+  get isInMemory(): boolean {
+    return this.settings.native.nodes.every(({ memory }) => memory !== undefined)
+  }
+
   toRedisKey(key: string): string {
     return this.settings.native.keyPrefix + key
   }
@@ -326,6 +334,17 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#sendRelease(lease, (_clientId, slot) => this.#nativeClient.transfer(slot, ticket))
   }
 
+  /** Stops renewing the lock of a holder that may still be working. The engine ends it within one TTL. */
+  letExpire(lease: NativeLease): void {
+    this.#nativeClient.letExpire(lease.slot)
+    this.#scheduleFlush()
+  }
+
+  /** Ends a lease that was left to expire without waiting for the engine, because the client is closing. */
+  forget(lease: NativeLease): void {
+    this.#handleReleased(lease.slot, 'expired')
+  }
+
   #sendRelease(lease: NativeLease, send: (clientId: number, slot: number) => void): Promise<ReleaseOutcome> {
     const { slot } = lease
     const promise = lease.beginRelease()
@@ -402,8 +421,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   #handleReleased(slot: number, outcome: ReleaseOutcome): void {
     // This is the slot's final completion, so an extension in flight will not get one of its own.
     this.#slots.extending.take(slot)
-    this.#slots.releasing.take(slot)
+    const wasExpected = this.#slots.releasing.take(slot) !== undefined
     this.#slots.leases.take(slot)?.finishRelease(outcome)
+
+    // A lock that was left to expire ends unasked. The queue only lets go of a client that it has seen busy.
+    if (!wasExpected) this.#completionQueue.retain(this.#queueEntry, this)
   }
 
   #handleUnconfirmedTransfer(slot: number): void {
@@ -455,9 +477,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#completionQueue.afterBatch(() => {
       lease.reportLoss(reason)
 
-      // Release the lock without waiting for its holder, which may hang, because the nodes may still keep the key for
-      // the longer TTL of an earlier holder. The holder is informed first, since the release lets the next one in.
-      lease.releaseInStore()
+      // The holder may hang, so the lock ends without it. But if the loss has cut its validity short, the remaining keys
+      // still keep rivals away from its work. The holder is informed first, since a release lets the next one in.
+      const isCutShort = reason === 'gone' || reason === 'revoked'
+      if (isCutShort && !this.isInMemory) lease.letExpireInStore()
+      else lease.releaseInStore()
     })
   }
 
@@ -540,7 +564,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   /** For `TestRedlock.reset()`: ends all calls and locks, but stays open. */
   reset(): void {
     this.#rejectCalls(resetError)
-    for (const [, lease] of this.#slots.leases) lease.revoke()
+    for (const [, lease] of this.#slots.leases) lease.revoke({ keepsKeys: false })
   }
 
   shutDown(timeoutMs: number): void {

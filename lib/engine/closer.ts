@@ -29,6 +29,7 @@ const REPLY_POLL_INTERVAL_MS = 2
 interface ClosableClient {
   readonly settings: Settings
   readonly isClosed: boolean
+  readonly isInMemory: boolean
   abandonCall(slot: number, call: Call, reason: unknown): void
 }
 
@@ -37,7 +38,7 @@ interface ClosableClient {
  *
  * 1. {@link limitWaits} lets calls wait for other holders only a little longer. NestJS begins its shutdown with this.
  * 2. {@link drain} rejects waiting and future calls. Locks that are held stay held.
- * 3. {@link endLocks} gives the holders time to finish, revokes the remaining locks, and waits for the nodes.
+ * 3. {@link endLocks} gives the holders time to finish, leaves the remaining locks to expire, and waits for the nodes.
  *
  * After that, nothing is in flight, and the client disconnects. A process that exits without closing skips all of this
  * (see exit.ts).
@@ -76,7 +77,7 @@ export class Closer {
 
   onRunEnd(lease: NativeLease): void {
     this.#running.delete(lease)
-    // `endLocks` may be waiting for this callback. A lost lock is already released, so no completion would wake it.
+    // `endLocks` may be waiting for this callback. A lost lock may have ended already, so no completion would wake it.
     this.onProgress()
   }
 
@@ -133,13 +134,13 @@ export class Closer {
 
   // -- Ending the locks
 
-  /** Waits up to `timeoutMs` for the holders of a drained client, revokes their locks, and waits for the releases. */
+  /** Waits up to `timeoutMs` for the holders of a drained client, ends their locks, and waits for the last releases. */
   async endLocks(timeoutMs: number): Promise<void> {
     const { clock, fakeCluster, native } = this.#client.settings
     const startedAt = clock.now()
 
     await this.#waitForHolders(timeoutMs)
-    for (const [, lease] of this.#slots.leases) lease.revoke()
+    for (const [, lease] of this.#slots.leases) lease.revoke({ keepsKeys: !this.#client.isInMemory })
 
     // A short `timeout` only hurries the holders, so the nodes also get what is left of the default.
     const unusedMs = Math.max(timeoutMs, DEFAULT_CLOSE_TIMEOUT_MS) - (clock.now() - startedAt)

@@ -43,7 +43,7 @@ export interface Recipient {
   dispatch(fields: Int32Array, offset: number): void
   /** Sends the queued calls, if there are any. */
   flush(): void
-  /** For the exit of the process: releases all locks, and blocks until the nodes have replied. */
+  /** For the exit of the process: ends all calls, and blocks until the nodes have replied to the last releases. */
   shutDown(timeoutMs: number): void
 }
 

@@ -1,5 +1,6 @@
-// If the process or a worker thread exits without `close()`, this hook releases its locks, provided that the nodes
-// reply quickly.
+// If the process or a worker thread exits without `close()`, this hook sends the releases that are still queued, and
+// takes its waiters out of their queues. A lock that has not been released is left to expire, because its holder's last
+// write may still be on its way.
 
 import { TIMING } from '../options/options'
 import { now } from '../runtime/clock'
@@ -14,7 +15,7 @@ const EXIT_HOOKS = Symbol.for('quorlock.atExit')
 
 let isExitWatched = false
 
-/** Arranges for all locks to be released when the process or the worker thread exits. */
+/** Arranges for all clients to be shut down when the process or the worker thread exits. */
 export function watchExit(): void {
   if (isExitWatched) return
   isExitWatched = true
@@ -41,7 +42,7 @@ function shutDownClients(): void {
     try {
       client.shutDown(Math.max(1, Math.round(deadline - now())))
     } catch (error) {
-      warnInternal('locks could not be released at exit', error)
+      warnInternal('a native client could not be shut down at exit', error)
     }
   }
 }

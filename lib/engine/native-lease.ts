@@ -21,6 +21,8 @@ export interface NativeLeaseIssuer extends LeaseIssuer {
   release(lease: NativeLease): Promise<ReleaseOutcome>
   holdForTtl(lease: NativeLease): Promise<ReleaseOutcome>
   transfer(lease: NativeLease, ticket: TicketConfig): Promise<ReleaseOutcome>
+  letExpire(lease: NativeLease): void
+  forget(lease: NativeLease): void
 }
 
 /** One of these is created for every acquisition, so the constructor only copies numbers. */
@@ -39,8 +41,8 @@ export class NativeLease extends Lease implements ResolverOwner {
   readonly #id2: number
   readonly #id3: number
 
-  /** The release that was sent to the engine. The client sends one for a lost lock before its holder asks for it. */
-  #sentRelease: Promise<ReleaseOutcome> | null = null
+  /** Set once the engine has been asked to end the lock, or has ended it, which can be before the holder's release. */
+  #ending: Promise<ReleaseOutcome> | null = null
   #resolveRelease: ((outcome: ReleaseOutcome) => void) | null = null
 
   /** The record of the grant starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
@@ -61,30 +63,42 @@ export class NativeLease extends Lease implements ResolverOwner {
     return toHex(this.#id0) + toHex(this.#id1) + toHex(this.#id2) + toHex(this.#id3)
   }
 
-  /** Takes the lock away from its holder, who finds out through the signal. With `holdForTtl`, the key stays taken. */
-  revoke(): void {
+  /**
+   * Takes the lock away from its holder, who finds out through the signal.
+   *
+   * @param keepsKeys whether the keys stay until they expire, even if the holder releases the lock afterwards. A holder
+   * that stops because of the signal may have a write on its way. With `holdForTtl`, the keys stay in any case.
+   */
+  revoke({ keepsKeys }: { keepsKeys: boolean }): void {
+    if (this.isReleased) return
+
     // close() may get here before the report that the lock has expired, which is then the true reason.
     const reason = this.isHeld ? 'closed' : 'expired'
-    const isNewLoss = !this.isReleased && this.markLost(reason, NO_VOTES)
+    const isNewLoss = !this.isAbandoned && this.markLost(reason, NO_VOTES)
 
-    if (!this.isReleased) this.recordRelease(this.holdForTtlInStore().then(toReleaseResult))
+    if (!keepsKeys) this.recordRelease(this.holdForTtlInStore().then(toReleaseResult))
+    else if (this.letExpireInStore()) this.#client.forget(this)
+
     if (isNewLoss) this.reportLoss(reason)
   }
 
   /** Records that the client is sending a release, and returns the promise that {@link finishRelease} resolves. */
   beginRelease(): Promise<ReleaseOutcome> {
-    this.#sentRelease = createPromise(this)
-    return this.#sentRelease
+    this.#ending = createPromise(this)
+    return this.#ending
   }
 
   setResolvers(resolve: Settle): void {
     this.#resolveRelease = resolve
   }
 
-  /** Resolves the release, and rejects an extension that is still in flight. */
+  /**
+   * Resolves the release, and rejects an extension that is still in flight. A lock that was left to expire can end
+   * without a release, and a later one then sends nothing, because the slot may belong to another call.
+   */
   finishRelease(outcome: ReleaseOutcome): void {
-    // biome-ignore lint/style/noNonNullAssertion: `beginRelease` always comes first; fail loudly if it did not
-    this.#resolveRelease!(outcome)
+    this.#ending ??= Promise.resolve(outcome)
+    this.#resolveRelease?.(outcome)
     this.#resolveRelease = null
     if (this.isExtending) this.failExtension()
   }
@@ -92,11 +106,18 @@ export class NativeLease extends Lease implements ResolverOwner {
   releaseInStore(): Promise<ReleaseResult> {
     // The other outcomes come from holdForTtlInStore() and transferInStore(), after which nobody reads this method's
     // result.
-    return (this.#sentRelease ?? this.#client.release(this)) as Promise<ReleaseResult>
+    return (this.#ending ?? this.#client.release(this)) as Promise<ReleaseResult>
   }
 
   protected holdForTtlInStore(): Promise<ReleaseOutcome> {
-    return this.#sentRelease ?? this.#client.holdForTtl(this)
+    return this.#ending ?? this.#client.holdForTtl(this)
+  }
+
+  letExpireInStore(): boolean {
+    if (this.#ending !== null) return false
+
+    this.#client.letExpire(this)
+    return true
   }
 
   protected transferInStore(expiresIn: number): Transfer {

@@ -17,6 +17,11 @@ export class LockHandle implements TransferableLock {
     return (lock as LockHandle).#lease
   }
 
+  /** Returns undefined for any other lock, such as that of a test's mock. */
+  static findLease(lock: Lock): Lease | undefined {
+    return #lease in lock ? lock.#lease : undefined
+  }
+
   get key(): LockKey {
     return this.#lease.key
   }

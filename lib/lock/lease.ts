@@ -112,6 +112,8 @@ export abstract class Lease {
   #releasePromise: Promise<ReleaseResult> | null = null
   /** Whether the release is that of a transfer. */
   #isTransferred = false
+  /** Whether the holder's work has outlasted the callback of `withLock`. See {@link abandon}. */
+  #isAbandoned = false
 
   constructor(issuer: LeaseIssuer, request: LockRequest, ttl: number, attempts: number, fencingToken?: number) {
     this.#issuer = issuer
@@ -135,6 +137,11 @@ export abstract class Lease {
   protected abstract releaseInStore(): Promise<ReleaseResult>
   /** Like `releaseInStore`, but nobody else gets the lock until its TTL has passed since the grant. */
   protected abstract holdForTtlInStore(): Promise<ReleaseOutcome>
+  /**
+   * Stops renewing the lock, and leaves it in the store until it expires or is released. Returns false if the store
+   * cannot do that, or has begun to release the lock.
+   */
+  protected abstract letExpireInStore(): boolean
   /** Begins to exchange the lock for a ticket, or throws if the store has no tickets. */
   protected abstract transferInStore(expiresIn: number): Transfer
 
@@ -155,6 +162,10 @@ export abstract class Lease {
 
   get isTransferred(): boolean {
     return this.#isTransferred
+  }
+
+  get isAbandoned(): boolean {
+    return this.#isAbandoned
   }
 
   // -- Serving as a fallback
@@ -186,8 +197,6 @@ export abstract class Lease {
    * `throwIfLost: true`, which rejects the result of a callback that lost its lock.
    */
   async run<T>(fn: LockCallback<T>): Promise<T> {
-    const { holdForTtl, throwIfLost } = this.#options
-
     this.#isRunning = true
     this.#issuer.onRunStart?.(this)
 
@@ -197,15 +206,31 @@ export abstract class Lease {
     } finally {
       this.#isRunning = false
 
-      // Neither promise ever rejects, so an error of the callback cannot be replaced here.
-      const outcome = await (holdForTtl ? this.#holdForTtl() : this.release())
-      if (this.#wasLost(outcome)) this.#warnIfUnobserved()
+      // This promise never rejects, so an error of the callback cannot be replaced here.
+      if (!this.#isAbandoned && this.#wasLost(await this.finish())) this.#warnIfUnobserved()
       this.#issuer.onRunEnd?.(this)
     }
 
     // This check comes last, because the store's reply to the release may be the first sign of a loss.
-    if (throwIfLost) await this.#rejectIfLost(result)
+    if (this.#options.throwIfLost) await this.#rejectIfLost(result)
     return result
+  }
+
+  /** Ends the lock of a holder that is done, as its options ask. Calling it again does no harm. */
+  finish(): Promise<ReleaseOutcome> {
+    return this.#options.holdForTtl ? this.#holdForTtl() : this.release()
+  }
+
+  /**
+   * For a callback that has to return although the holder may still be working. The lock is then not released at the end
+   * of {@link run}, but left to expire. If the holder finishes before that, it can still release the lock.
+   */
+  abandon(): void {
+    if (this.isReleased || !this.letExpireInStore()) return
+
+    this.#isAbandoned = true
+    this.#markReleased()
+    this.#updateSignal()
   }
 
   // -- The signal

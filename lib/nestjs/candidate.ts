@@ -5,6 +5,7 @@ import { once } from 'node:events'
 import { isCausedByAbort, sleepUnlessAborted } from '../calls/leader-election'
 import { RedlockClosedError } from '../errors/classes'
 import { callListener } from '../events/emitter'
+import { LockHandle } from '../lock/handle'
 import type { Redlock } from '../redlock'
 import { systemClock, withTimeout } from '../runtime/clock'
 import { getErrorMessage } from '../runtime/warnings'
@@ -27,7 +28,8 @@ export interface CandidateContext {
  *
  * Every term ends in the same way, whether the lock was lost, a hook has failed or the application is shutting down:
  * the lock's signal aborts, `onLeadershipLost` is called, and the lock is released once both hooks have settled. That
- * wait has a timeout, because a hook that hangs would otherwise keep every other process from leading.
+ * wait has a timeout, because a hook that hangs would otherwise keep every other process from leading. The lock is then
+ * left to expire, since the hook may be in the middle of a write.
  */
 export class Candidate {
   readonly #hooks: LeadershipHooks
@@ -39,7 +41,7 @@ export class Candidate {
   readonly #stop = new AbortController()
   /** Ends the current call of `runAsLeader()`, which aborts the signal of its lock but keeps the lock held. */
   #resign = new AbortController()
-  /** Resolves when the lock of the latest term may be released. */
+  /** Resolves when the hooks of the latest term have settled, or their time is up. */
   #term: Promise<void> | undefined
   /** Resolves when the hooks of the latest term have settled, which is later than `#term` if they have timed out. */
   #runningHooks: Promise<unknown> | undefined
@@ -103,7 +105,11 @@ export class Candidate {
       await withTimeout(this.#context.stopTimeoutMs, this.#runningHooks, 'did not stop')
     } catch (error) {
       this.#resign.abort()
-      this.#warn(`${getErrorMessage(error)} of the end of its term, and goes on without its lock`)
+      this.#warn(`${getErrorMessage(error)} of the end of its term. Its lock is no longer renewed`)
+
+      const lease = LockHandle.findLease(lock)
+      lease?.abandon()
+      this.#runningHooks.then(() => lease?.release())
     }
   }
 

@@ -40,7 +40,8 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
 
 /**
  * The methods of a provider with {@link LeaderElection}. At the end of a term, the lock is released when both have
- * settled, or at the latest after the module's `shutdownTimeout`. Your own `lock.release()` waits for neither.
+ * settled. If that takes longer than the module's `shutdownTimeout`, it is left to expire. Your own `lock.release()`
+ * waits for neither hook.
  */
 export interface LeadershipHooks {
   /**

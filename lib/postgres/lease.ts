@@ -112,6 +112,11 @@ export class PostgresLease extends Lease {
     return 'heldForTtl'
   }
 
+  /** A lock in Postgres has no expiry of its own. */
+  protected letExpireInStore(): boolean {
+    return false
+  }
+
   protected transferInStore(): never {
     throw notTransferableError(this.key, 'it is held in Postgres, where a lock cannot outlive its connection')
   }

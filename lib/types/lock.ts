@@ -295,7 +295,7 @@ export interface FencedDistributedLock extends DistributedLock {
  * - `maxHold`: it had been renewed for as long as `maxHold` allows.
  * - `stalled`: the event loop was blocked for a minute, so renewal stopped.
  * - `revoked`: somebody force-released it with `npx quorlock unlock`.
- * - `closed`: `close()` released it.
+ * - `closed`: the timeout of `close()` ran out, so renewal stopped.
  * - `broken`: an internal error stopped the instance. See {@link RedlockClosedError}.
  * - `released`: you had released or transferred it. This only occurs in the error of a later `extend()` or
  *   `transfer()`.

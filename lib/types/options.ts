@@ -335,7 +335,7 @@ export interface WithLockOptions extends AcquireOptions {
    *
    * Renewals during the work do not prolong this period. When the work ends, the lock is shortened to what remains of
    * its initial TTL, or released if nothing remains. If the process exits first, the nodes keep the lock slightly
-   * longer: with the default options, by up to 1.1 s plus 1% of the TTL. If it is killed during the work, the lock
+   * longer: with the default options, by up to 1.1 s plus 1% of the TTL. If it ends during the work, the lock
    * lasts for a whole TTL from its last renewal.
    *
    * A third-party API counts your requests when they arrive, so to stay within its rate limit, add the time that a

@@ -84,6 +84,17 @@ test('a lock of quorlock-redlock stays in Redis after its process exits without 
   assert.ok((await cluster.servers[0].command('PTTL', key)) > TTL / 2)
 })
 
+test('a lock of quorlock-redlock keeps its extension after its process exits without releasing it', async () => {
+  const key = uniqueKey()
+  const job = `const { Redis } = require(${JSON.stringify(path.join(peers, 'ioredis'))})
+    const Redlock = require('redlock')
+    new Redlock([new Redis(${cluster.ports[0]})]).acquire(['${key}'], ${TTL})
+      .then((lock) => lock.extend(${10 * TTL}))
+      .then(() => process.exit())`
+  execFileSync(process.execPath, ['-e', job], { cwd: makeProject(PATIENT_QUORLOCK) })
+  assert.ok((await cluster.servers[0].command('PTTL', key)) > 5 * TTL)
+})
+
 // Many instances of quorlock slow each other down: with 2,000 of them, calls waited for seconds.
 test('Redlock objects that are created with the same client share one quorlock instance', async (t) => {
   const [client] = await connectIoredis(t, cluster.urls)

@@ -2,6 +2,7 @@
 
 // What happens to calls and held locks while an instance shuts down.
 
+const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const { once } = require('node:events')
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
@@ -11,6 +12,8 @@ const { measureCall, waitFor, withTimeout } = require('../../../testbed/wait')
 const WAIT = { wait: 60_000 }
 
 module.exports = (backend) => {
+  const isInMemory = () => String(backend.nodes).startsWith('memory')
+
   test('an instance that is shutting down rejects new and waiting calls, but renews held locks until their work ends', async (t) => {
     const [redlock, other] = [createRedlock(t, backend.nodes), createRedlock(t, backend.nodes)]
     const [held, taken] = [uniqueKey(), uniqueKey()]
@@ -48,7 +51,7 @@ module.exports = (backend) => {
 
   test('close() leaves the key of a lock with holdForTtl taken, even if it has to end that lock during its callback', async (t) => {
     const [redlock, other] = [createRedlock(t, backend.nodes), createRedlock(t, backend.nodes)]
-    const [kept, freed] = [uniqueKey(), uniqueKey()]
+    const [kept, plain] = [uniqueKey(), uniqueKey()]
     const startWork = (key, options) =>
       new Promise((onStart) => {
         const work = ({ signal }) => {
@@ -57,11 +60,30 @@ module.exports = (backend) => {
         }
         redlock.withLock(key, 60_000, work, options)
       })
-    await Promise.all([startWork(kept, { holdForTtl: true }), startWork(freed)])
+    await Promise.all([startWork(kept, { holdForTtl: true }), startWork(plain)])
 
     await redlock.close({ timeout: 0 })
-    await other.acquire(freed, 20_000, { wait: 30_000 })
     assert.equal(await other.tryAcquire(kept, 20_000), null)
+    assert.equal(await other.isLocked(plain), !isInMemory())
+  })
+
+  test('close() frees an unreleased lock only in memory, and elsewhere does not count it as released', async (t) => {
+    const [redlock, other] = [createRedlock(t, backend.nodes), createRedlock(t, backend.nodes)]
+    const key = uniqueKey()
+    const outcomes = []
+    const record = (message) => message.key === key && outcomes.push(message.outcome)
+    subscribe('quorlock:release', record)
+    t.after(() => unsubscribe('quorlock:release', record))
+    const lock = await redlock.acquire(key, 60_000)
+    const released = once(lock.signal, 'abort').then(() => lock.release())
+
+    await redlock.close({ timeout: 0 })
+    assert.equal(lock.signal.reason.reason, 'closed')
+
+    const result = isInMemory() ? 'released' : 'expired'
+    assert.deepEqual([await released, outcomes], [result, [result]])
+    assert.equal(redlock.stats().released, isInMemory() ? 1 : 0)
+    assert.equal(await other.isLocked(key), !isInMemory())
   })
 
   test('close() does not wait for a withLock() callback that has already released its lock', async (t) => {

@@ -1,7 +1,7 @@
 'use strict'
 
-// A process ends: by itself when it has nothing to do, by process.exit(), by an exception or by a signal. It releases its
-// locks within 100 ms.
+// A process ends: by itself when it has nothing to do, by process.exit(), by an exception or by a signal. It frees the keys
+// of holders that have finished within 100 ms, and leaves the others to expire.
 // Cases from other projects: redis/lettuce#1768
 
 const path = require('node:path')
@@ -43,6 +43,12 @@ describe('a process ends', SIDE_BY_SIDE, () => {
   }
   const waitForRelease = (key) => waitFor(async () => (await countKeys(key)) === 0, { what: 'its keys are released' })
 
+  /** The lock has a TTL of a minute. */
+  async function assertLeftToExpire(key) {
+    const remaining = await cluster.all('PTTL', key)
+    assert.ok(remaining.filter((ms) => ms > 0 && ms < 61_000).length >= 2, `the key expires in ${remaining} ms`)
+  }
+
   for (const [what, nodes] of [
     ['memory', 'memory'],
     ['Redis', undefined],
@@ -55,7 +61,10 @@ describe('a process ends', SIDE_BY_SIDE, () => {
       test(`a process that uses ${what} for its locks exits by itself when ${state}`, async (t) => {
         const { child, key } = start(t, scenario, nodes)
         await endsWith(child, 0)
-        if (!nodes) await waitForRelease(key)
+        if (nodes) return
+
+        if (scenario === 'holding') await assertLeftToExpire(key)
+        else await waitForRelease(key)
       })
     }
   }
@@ -76,26 +85,28 @@ describe('a process ends', SIDE_BY_SIDE, () => {
   })
 
   for (const [scenario, state] of Object.entries({
-    exit: 'it holds 50 locks',
-    exitWhileAsking: '50 calls are under way',
+    exit: '50 releases have not been awaited',
+    exitWhileAsking: '50 calls have not received their grants yet',
     exitWhileUnsent: 'a release and an acquire have not been sent yet',
+    exitAfterDeferredRelease: 'a deferred release has just been asked for',
+    exitAfterCallback: 'a callback whose deferred release came early has just returned',
   })) {
-    test(`process.exit() releases the locks when ${state}`, async (t) => {
+    test(`process.exit() leaves no key behind when ${state}`, async (t) => {
       const { child, key } = start(t, scenario)
       await endsWith(child, 7)
       await waitForRelease(key)
     })
   }
 
-  test('a process that dies of an uncaught exception releases its lock', async (t) => {
+  test('a process that dies of an uncaught exception leaves its lock to expire', async (t) => {
     const { child, key } = start(t, 'uncaught')
     const { code, stderr } = await withTimeout(60_000, child.ended, 'the process')
     assert.equal(code, 1)
     assert.match(stderr, /a defect of the application/)
-    await waitForRelease(key)
+    await assertLeftToExpire(`${key}:0`)
   })
 
-  test('a process that calls close() in its SIGTERM handler releases its lock', needsSignals, async (t) => {
+  test('close() in a SIGTERM handler lets a holder finish and free its key', needsSignals, async (t) => {
     const { child, key } = start(t, 'sigterm')
     await child.message()
     assert.ok((await countKeys(key)) > 0)

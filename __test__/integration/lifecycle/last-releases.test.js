@@ -28,7 +28,7 @@ for (const scheme of ['redis', 'rediss']) {
   describe(`a process dies right after it has closed its client, over ${scheme}://`, { skip }, () => {
     for (const way of ['close({ timeout: 0 })', 'Client::close() in Rust', 'dropping a Client in Rust']) {
       test(
-        `${way} releases all locks over ${scheme}://, even if the process is killed right afterwards`,
+        `${way} sends the last releases over ${scheme}://, even if the process is killed right afterwards`,
         needsSignals,
         async (t) => {
           const { server, url } = await startServer(t, scheme)

@@ -1,7 +1,7 @@
 'use strict'
 
 // Worker threads use the package, and some are terminated while they hold locks or wait for them. All threads of a process
-// share its memory nodes and its I/O thread. What a thread leaves is released, and other calls go on.
+// share its memory nodes and its I/O thread. The locks that a thread leaves expire, and other calls go on.
 
 const path = require('node:path')
 const { Worker } = require('node:worker_threads')
@@ -18,7 +18,9 @@ const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 /** `scripts/sanitizer.mjs` asks for more. */
 const TERMINATIONS = Number(process.env.QUORLOCK_TEST_TERMINATIONS ?? 20)
-/** A call with these options polls so rarely that only the release of the thread can end its wait. */
+/** The locks of the workers are renewed, so they only expire if the end of their thread stops that. */
+const TTL = 3000
+/** A call with these options polls so rarely that only a release or an expiry can end its wait. */
 const NO_POLL = { wait: 120_000, retryDelay: 100_000 }
 
 const SCRIPT = path.join(__dirname, 'fixtures', 'worker.js')
@@ -54,10 +56,9 @@ describe('worker threads', () => {
       test(`the next waiter gets a lock in ${kind} if a worker thread is terminated ${when} it acquires that lock`, async (t) => {
         const nodes = nodesOf()
         const redlock = await connectRedlock(t, nodes)
-        for (let i = 0; i < 3; i++) {
-          const key = uniqueKey()
-          const holder = await redlock.acquire(key, 60_000)
-          const worker = startWorker(t, { nodes, task: 'queue', key, times: 20 })
+        const terminateWorker = async (key) => {
+          const holder = await redlock.acquire(key, TTL, { renew: true, wait: 60_000 })
+          const worker = startWorker(t, { nodes, task: 'queue', key, ttl: TTL, times: 20 })
           const messages = []
           worker.on('message', (word) => messages.push(word))
           await waitFor(() => messages.includes('asked'))
@@ -67,10 +68,11 @@ describe('worker threads', () => {
           if (when === 'after') await waitFor(() => messages.includes('held'))
           await worker.terminate()
           assert.equal(await releasing, 'released')
-          const lock = await withTimeout(20_000, waiting, 'the next call')
+          const lock = await withTimeout(10 * TTL, waiting, 'the next call')
           assert.equal(await lock.release(), 'released')
           assert.ok(messages.filter((word) => word === 'held').length <= 1)
         }
+        await Promise.all([uniqueKey(), uniqueKey(), uniqueKey()].map(terminateWorker))
       })
     }
   }
@@ -84,7 +86,7 @@ describe('worker threads', () => {
     for (let begun = 0; begun < TERMINATIONS; begun += 4) {
       const nodes = random() < 0.3 ? 'memory' : cluster.urls
       const workers = Array.from({ length: 4 }, () =>
-        startWorker(t, { nodes, task: 'busy', key: `${key}:${random()}` }),
+        startWorker(t, { nodes, task: 'busy', key: `${key}:${random()}`, ttl: TTL }),
       )
       const ends = workers.map(async (worker) => {
         // Half of the workers are busy by then. The others may still be starting.

@@ -7,8 +7,10 @@ import { type TestContext, test } from 'node:test'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { Global, Injectable, Module, type Provider, Scope } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
+import { Test } from '@nestjs/testing'
 import type { Lock } from 'quorlock'
 import { LeaderElection, type LeadershipHooks, RedlockModule, RedlockService } from 'quorlock/nestjs'
+import { TestRedlock } from 'quorlock/testing'
 import { createDeferred, freePort, memory, moduleOf, Recorder, start, waitFor } from './support.js'
 
 @Injectable()
@@ -141,7 +143,7 @@ test("when onLeadershipAcquired fails, the lock's signal aborts and another appl
   assert.doesNotMatch(logger.lines.join('\n'), /did not stop/)
 })
 
-test('if a failed leader hangs in onLeadershipLost, its lock is released after shutdownTimeout, and it cannot lead again until that hook ends', async (t) => {
+test('if a failed leader hangs in onLeadershipLost, its key stays taken after shutdownTimeout, and is freed when that hook ends', async (t) => {
   const cleanedUp = createDeferred()
   @Injectable()
   class Hanging extends Relay {
@@ -159,16 +161,47 @@ test('if a failed leader hangs in onLeadershipLost, its lock is released after s
   await waitFor(() => relay.lock?.isHeld === false)
   assert.match(logger.lines.join('\n'), /no broker\n.*on Relay did not stop within 50 ms/)
 
+  assert.equal(await app.get(RedlockService).isLocked('lock:relay'), true)
+
+  // The TTL is longer than this wait.
+  cleanedUp.resolve()
+  await waitFor(() => relay.calls.length === 3)
+})
+
+test('the lock of a leader whose hook hangs expires after its TTL, and it cannot lead again until that hook ends', async (t) => {
+  const redlock = new TestRedlock()
+  const cleanedUp = createDeferred()
+  @Injectable()
+  class Hanging extends Relay {
+    override stopping = cleanedUp.promise
+
+    override onLeadershipAcquired(lock: Lock) {
+      if (super.onLeadershipAcquired(lock) === 1) throw new Error('no broker')
+    }
+  }
+
+  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout: 50 })]
+  const builder = Test.createTestingModule({ imports, providers: [Hanging] })
+  const app = await builder.overrideProvider(RedlockService).useValue(redlock).compile()
+  t.after(() => app.close())
+  const relay = (await app.init()).get(Hanging)
+  await waitFor(() => relay.lock?.isHeld === false)
+
+  await redlock.advance(29_000)
+  assert.equal(await redlock.isLocked('lock:relay'), true)
+  await redlock.advance(1000)
   // This is longer than the pause between two campaigns.
   await sleep(1500)
-  assert.equal(await app.get(RedlockService).isLocked('lock:relay'), false)
+  assert.deepEqual([await redlock.isLocked('lock:relay'), redlock.stats().released], [false, 0])
 
   cleanedUp.resolve()
   await waitFor(() => relay.calls.length === 3)
 })
 
 test('a leader whose onLeadershipLost never finishes delays shutdown only for shutdownTimeout', async (t) => {
-  const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout: 50 })]
+  const nodes = memory()
+  const other = (await start(t, { imports: [RedlockModule.forRoot({ nodes, logger: false })] })).get(RedlockService)
+  const imports = [RedlockModule.forRoot({ nodes, logger: false, shutdownTimeout: 50 })]
   const app = await start(t, { imports, providers: [Relay] })
   const relay = app.get(Relay)
   await waitFor(() => relay.lock)
@@ -176,6 +209,7 @@ test('a leader whose onLeadershipLost never finishes delays shutdown only for sh
   relay.stopping = createDeferred().promise
   await app.close()
   assert.equal(relay.lock?.isHeld, false)
+  assert.equal(await other.isLocked('lock:relay'), false, 'in memory, the key does not outlive the application')
 })
 
 /** An application with the same hooks in every place that affects their order, from the root to a global module. */

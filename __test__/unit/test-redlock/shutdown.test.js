@@ -23,6 +23,21 @@ test('close() waits until every lock from acquire() is released, and no longer',
   assert.equal(closing.state, 'resolved')
 })
 
+for (const [method, end] of Object.entries({
+  'close()': (redlock) => redlock.close(),
+  'reset()': (redlock) => redlock.reset(),
+  'loseLock()': (redlock) => redlock.loseLock('a'),
+})) {
+  test(`${method} of a TestRedlock frees all keys of an unreleased lock, so that it cannot block the next test`, async (t) => {
+    const redlock = open(t)
+    const next = open(t, { with: redlock })
+    await redlock.acquire(['a', 'b'], 60_000)
+
+    await end(redlock)
+    assert.notEqual(await next.tryAcquire(['a', 'b'], 60_000), null)
+  })
+}
+
 test('close() rejects a query that is in flight', async (t) => {
   const redlock = open(t)
   const query = outcome(redlock.inspectLock('key'))

@@ -65,6 +65,7 @@ pub(crate) enum Step<'a> {
     },
     Cancelled,
     Lost(LossReason),
+    LeftToExpire,
     Released(ReleaseResult),
     ReleasedByHandover,
 }
@@ -113,6 +114,7 @@ impl Display for Step<'_> {
             }
             Self::Cancelled => f.write_str("gave up: it was aborted, or its Redlock was closed"),
             Self::Lost(reason) => write!(f, "lost: {}", explain_loss(reason)),
+            Self::LeftToExpire => f.write_str("is left to expire, because its holder may still be working"),
             Self::Released(result) => f.write_str(describe_release(result)),
             Self::ReleasedByHandover => f.write_str("released by a handover to the next call of this process"),
         }

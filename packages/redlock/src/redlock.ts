@@ -163,8 +163,8 @@ export class Redlock extends EventEmitter {
   }
 
   /**
-   * A lock of redlock outlives a process that exits without releasing it, and cron jobs rely on that. Only `withLock()`
-   * offers this, through `holdForTtl`, so we call it with a release that is deferred until the program asks for it.
+   * Cron jobs rely on a lock of redlock to last for its whole duration unless they release it. Only `withLock()`
+   * promises that, through `holdForTtl`, so we call it with a release that is deferred until the program asks for it.
    */
   #acquire(request: LockRequest): Promise<Lock> {
     let onReleased: (() => void) | undefined

@@ -50,12 +50,13 @@ pub(crate) fn to_millis(duration: Duration) -> u32 {
 ///   [`into_release`](Self::into_release) or [`into_transfer`](Self::into_transfer) ends it.
 /// - **Held for its ttl.** The holder is done, but has chosen `holdForTtl`. The lease is no longer renewed or handed
 ///   over, and the engine releases it once the ttl has passed.
-/// - **Lost.** The deadline has passed, or too few nodes have the keys. A lost lease never becomes valid again. It
-///   stays in its slot until the holder releases it, because the holder may still be working.
+/// - **Lost.** The deadline has passed, too few nodes have the keys, or the holder has had to stop. A lost lease never
+///   becomes valid again. It stays in its slot until the holder releases it, because the holder may still be working.
+///   Once it has been [left to expire](Self::let_expire), it waits for that release for at most one ttl.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LocalLease {
     pub(crate) quorum_lease: QuorumLease,
-    /// The call that holds the lock. Once the lock is held for its ttl, that slot may have been freed.
+    /// The call that holds the lock. Once the lock is held for its ttl or left to expire, that slot may have been freed.
     pub(crate) holder: SlotId,
 
     /// Whether JavaScript has accepted the grant to the current holder.
@@ -67,6 +68,8 @@ pub(crate) struct LocalLease {
 
     /// While the nodes shorten the keys for `holdForTtl`: when the holder's call ends even without their replies.
     hold_report_deadline: Option<Instant>,
+    /// Once the lock has been left to expire: when the engine stops waiting for the holder's release.
+    pub(crate) cleanup_at: Option<Instant>,
 
     /// The keys as the user gave them. For a semaphore, the key on the nodes is that of the permit.
     pub(crate) call_keys: Keys,
@@ -91,6 +94,7 @@ impl LocalLease {
             accept_deadline: context.now() + acquisition.time_to_accept(),
             accept_timeout: acquisition.time_to_accept(),
             hold_report_deadline: None,
+            cleanup_at: None,
             call_keys: acquisition.params.keys.clone(),
             queues: acquisition.queues.clone(),
             rounds: acquisition.rounds,
@@ -191,7 +195,7 @@ impl LocalLease {
     pub(crate) fn timer(&self) -> Option<Instant> {
         let accept_deadline = if self.is_accepted { None } else { Some(self.accept_deadline) };
         if self.is_lost() {
-            return accept_deadline;
+            return earliest([accept_deadline, self.cleanup_at]);
         }
 
         let end_or_renewal = if self.is_held_for_ttl() {
@@ -266,7 +270,22 @@ impl LocalLease {
         Transfer::begin(context.common, self.holder, self.quorum_lease, ticket)
     }
 
-    /// The holder is done with a lock that it has not lost.
+    /// Ends the validity of a holder that must stop, unless it has ended already. Nothing more is sent for the lock, as
+    /// if the process had been killed. Whatever the holder was told, it cannot rely on the keys beyond one ttl from now.
+    pub(crate) fn let_expire(&mut self, context: &mut CallContext<'_>) {
+        if self.cleanup_at.is_some() {
+            return;
+        }
+        log_call!(self.holder, &self.call_keys, LeftToExpire);
+
+        if !self.is_lost() {
+            self.stop_holding(context);
+            self.quorum_lease.mark_lost(LossReason::Expired);
+        }
+        self.cleanup_at = Some(context.now() + self.quorum_lease.ttl());
+    }
+
+    /// The holder stops using a lock that it has not lost.
     fn stop_holding(&self, context: &mut CallContext<'_>) {
         if self.quorum_lease.has_manual_extension() {
             context.emit(ClientEventKind::ExtendFailed);
@@ -285,14 +304,27 @@ impl LocalLease {
     /// Begins to keep the lock, because the holder is done. Renewals stop, and no other call gets the lock before its
     /// ttl has passed.
     pub(crate) fn hold_for_ttl(&mut self, context: &mut CallContext<'_>) {
-        debug_assert!(self.is_accepted, "only a holder that has accepted its lock can be done with it");
         debug_assert!(self.must_be_held_for_ttl(context.now()), "only a valid lease is held for its ttl");
 
         self.quorum_lease.hold_for_ttl(&context.common.redlock);
-        self.send_due_requests(context.common);
-
-        self.stop_holding(context);
         context.client().counters.released += 1;
+        self.finish_call_for_hold(context);
+    }
+
+    /// Like [`Self::hold_for_ttl`], for a holder that may still be working. The keys are not shortened, so the lock also
+    /// lasts for as long as renewals or extensions have promised.
+    pub(crate) fn hold_for_ttl_and_validity(&mut self, context: &mut CallContext<'_>) {
+        debug_assert!(self.must_be_held_for_ttl(context.now()), "only a valid lease is held for its ttl");
+
+        self.quorum_lease.hold_for_ttl_and_validity(&context.common.redlock);
+        self.finish_call_for_hold(context);
+    }
+
+    fn finish_call_for_hold(&mut self, context: &mut CallContext<'_>) {
+        debug_assert!(self.is_accepted, "only a holder that has accepted its lock can be done with it");
+
+        self.send_due_requests(context.common);
+        self.stop_holding(context);
 
         // Allow for two requests, because a node may have to reply to a renewal before it can shorten the keys.
         self.hold_report_deadline = Some(context.now() + 2 * context.config().node_timeout);

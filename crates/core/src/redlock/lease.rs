@@ -111,6 +111,13 @@ impl QuorumLease {
     /// Ends the holder's validity, but leaves the keys on the nodes until the time given to [`Self::set_hold_until`].
     pub(crate) fn hold_for_ttl(&mut self, context: &RedlockContext) {
         self.lock.hold_for_ttl(context, self.ttl);
+        self.lock.shorten_to_hold(context);
+    }
+
+    /// Like [`Self::hold_for_ttl`], but the keys also stay until the deadline, on which the holder may still rely.
+    pub(crate) fn hold_for_ttl_and_validity(&mut self, context: &RedlockContext) {
+        self.lock.hold_until = self.lock.hold_until.max(Some(self.deadline));
+        self.lock.hold_for_ttl(context, self.ttl);
     }
 
     /// Ends the lease, and returns the lock so that it can be released.

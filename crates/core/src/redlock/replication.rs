@@ -304,10 +304,7 @@ impl ReplicatedLock {
         self.ttl = ttl;
     }
 
-    /// Stops extending the lock, and makes the keys expire at `hold_until`.
-    ///
-    /// The keys must not last longer either, because this process may exit before it can release them. A pending
-    /// renewal cannot undo the shortening, since a node gets its next request only after it has replied to the last.
+    /// Stops extending the lock, and makes the keys last at least until `hold_until`.
     pub(crate) fn hold_for_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
         debug_assert!(self.hold_until.is_some(), "only a lock with `hold_until` can be held for its ttl");
         let Some(hold_until) = self.hold_until else { return };
@@ -322,8 +319,17 @@ impl ReplicatedLock {
                 progress.next_send_at = Some(context.now);
             }
         }
+    }
 
-        // This is the only case in which a key's life is shortened. It is safe because the holder is done.
+    /// Makes the keys of a lock that is held for its ttl expire at `hold_until`, because this process may exit before it
+    /// can release them.
+    ///
+    /// This is the only case in which a key's life is shortened, and it is only safe if the holder is done. A pending
+    /// renewal cannot undo it, since a node gets its next request only after it has replied to the last.
+    pub(crate) fn shorten_to_hold(&mut self, context: &RedlockContext) {
+        debug_assert!(self.is_held_for_ttl(), "the keys of a lock that has a holder are never shortened");
+        let Some(hold_until) = self.hold_until else { return };
+
         if self.was_extended {
             self.quorum_valid_until = self.quorum_valid_until.min(hold_until);
             for progress in &mut self.progress {

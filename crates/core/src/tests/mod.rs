@@ -18,6 +18,7 @@ pub(crate) mod fixture;
 mod handover;
 mod hold_for_ttl;
 mod idle;
+mod let_expire;
 mod local_queue;
 mod node;
 mod outdated;
