@@ -127,6 +127,18 @@ export const mutants = {
     'A lock that should be kept until its ttl has passed is released at once.',
     ['engine/handover.rs', '!lease.must_be_held_for_ttl(self.context.now())', 'true'],
   ],
+  ReleasedAtExit: [
+    'A process that exits releases the locks of holders that are still working.',
+    ['engine/mod.rs', 'self.let_expire(platform, call);', 'self.hold_for_ttl(platform, call);'],
+  ],
+  ShortenedAtExit: [
+    'A process that exits undoes the renewals of a lock with `holdForTtl` whose holder is still working.',
+    [
+      'held/mod.rs',
+      'self.quorum_lease.hold_for_ttl_and_validity(&context.common.redlock);',
+      'self.quorum_lease.hold_for_ttl(&context.common.redlock);',
+    ],
+  ],
   SamePermitTwice: [
     'A call requests a permit that another call in its process is using.',
     ['queue/local.rs', 'queue.permits[*permit].owner.is_none()', 'true'],

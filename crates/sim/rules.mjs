@@ -9,6 +9,8 @@ export const rules = {
   quorum_holds_key: 'A quorum of servers holds the key of a valid lock until its validity ends.',
   mutual_exclusion:
     'A key, or a permit of a semaphore, has at most one valid holder, unless all of its holders are shared.',
+  key_outlives_holder:
+    'As long as no server loses keys, a quorum keeps the key of a holder that has died until its validity ends, even if its process has run the exit hook.',
   tokens_increase: 'Each holder of a key gets a larger fencing token than all earlier holders.',
   tokens_unique: 'No two holders of a key get the same fencing token.',
   quorum_holds_ticket:

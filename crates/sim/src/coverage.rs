@@ -15,7 +15,7 @@ struct Goal {
     is_reached: fn(&Stats) -> bool,
 }
 
-const GOALS: [Goal; 7] = [
+const GOALS: [Goal; 8] = [
     Goal { description: "win a normal round", min_percent: 80.0, is_reached: |stats| stats.normal_grants > 0 },
     Goal { description: "win a wide round", min_percent: 3.0, is_reached: |stats| stats.wide_grants > 0 },
     Goal {
@@ -26,6 +26,7 @@ const GOALS: [Goal; 7] = [
     Goal { description: "have five nodes", min_percent: 10.0, is_reached: |stats| stats.histories_with_five_nodes > 0 },
     Goal { description: "extend a lock", min_percent: 30.0, is_reached: |stats| stats.extensions > 0 },
     Goal { description: "redeem a ticket", min_percent: 10.0, is_reached: |stats| stats.redemptions > 0 },
+    Goal { description: "exit under a holder", min_percent: 1.0, is_reached: |stats| stats.exits_of_holders > 0 },
     Goal {
         description: "use the membership records",
         min_percent: 80.0,

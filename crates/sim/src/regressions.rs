@@ -46,6 +46,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             exclusive_from: 0,
             version_barrier_until: 0,
             has_cloned_processes: false,
+            has_exit_hook: false,
             can_notify: true,
             is_contended: false,
             heal_at: generate_plan(seed).heal_at,

@@ -6,6 +6,7 @@ use quorlock_core::{EngineInput, NodeStatus, RoundRule};
 
 use crate::clock::Time;
 use crate::event::SimEvent;
+use crate::invariants::dead_holders::DeadHolder;
 use crate::plan::generate::generate_plan;
 use crate::plan::{DataLoss, Fault, FaultKind, Plan, Trigger};
 use crate::rng::Rng;
@@ -69,6 +70,8 @@ pub(crate) struct Stats {
     /// The transfers that have yielded a ticket, and the grants for a ticket.
     pub(crate) transfers: u64,
     pub(crate) redemptions: u64,
+    /// The holders whose process has run its exit hook before they were done.
+    pub(crate) exits_of_holders: u64,
     pub(crate) calls: u64,
     pub(crate) requests: u64,
     pub(crate) faults: u64,
@@ -86,6 +89,7 @@ impl Stats {
         self.full_restart_grants += other.full_restart_grants;
         self.transfers += other.transfers;
         self.redemptions += other.redemptions;
+        self.exits_of_holders += other.exits_of_holders;
         self.calls += other.calls;
         self.requests += other.requests;
         self.faults += other.faults;
@@ -130,6 +134,8 @@ pub(crate) struct Simulation {
     pub(crate) slowest_message_us: u64,
     /// For `ttl_held`: until when nobody may acquire a lock with `holdForTtl`, by permit index.
     pub(crate) hold_until: BTreeMap<usize, Time>,
+    /// For `key_outlives_holder`: the holders that have died, until their validity ends.
+    pub(crate) dead_holders: Vec<DeadHolder>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
     /// For `no_lost_rounds`: when each round began, by its lock id.
@@ -189,6 +195,7 @@ impl Simulation {
             violation: None,
             slowest_message_us: plan.latency.slow_max_us,
             hold_until: BTreeMap::new(),
+            dead_holders: Vec::new(),
             tokens: BTreeMap::new(),
             round_starts: BTreeMap::new(),
             idle_since: [None; _],

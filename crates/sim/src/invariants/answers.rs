@@ -3,7 +3,7 @@
 //! JavaScript keeps a promise for each request. Without an answer that promise never settles, and a second answer would
 //! settle the promise of another request.
 
-use quorlock_core::ClientEventKind;
+use quorlock_core::{ClientEventKind, ReleaseResult};
 
 use crate::simulation::Simulation;
 use crate::world::call::CallState;
@@ -13,8 +13,10 @@ impl Simulation {
     pub(crate) fn check_answer(&mut self, index: usize, event: ClientEventKind) {
         let call = &mut self.calls.all[index];
         let is_acquiring = matches!(call.state, CallState::Waiting | CallState::Cancelling);
+        let is_left_to_expire = call.hold.as_ref().is_some_and(|hold| hold.is_left_to_expire);
 
         let problem = match event {
+            ClientEventKind::Released(ReleaseResult::Expired) if is_left_to_expire && !call.is_extending => return,
             ClientEventKind::Failed(_) if !is_acquiring => "although it waits for no lock",
             ClientEventKind::Cancelled if call.state != CallState::Cancelling => "although it was not cancelled",
             ClientEventKind::Released(_) if call.state != CallState::Releasing => "although it is not releasing",

@@ -4,6 +4,7 @@
 //! that they concern, such as a grant or a failure, and the simplest of these live in `world/workload.rs`.
 //!
 //! - [`safety`] checks that locks, tokens and errors are correct.
+//! - [`dead_holders`] checks that a key stays taken while the last write of its holder may be on its way.
 //! - [`answers`] checks that each request gets one answer, and [`renewal`] that renewals stop in time.
 //! - [`error_classes`] checks that "busy" means a rival, and "unavailable" a fault.
 //! - [`tickets`] checks that a transferred lock reaches one receiver, with nobody in between.
@@ -11,6 +12,7 @@
 //! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
 
 pub(crate) mod answers;
+pub(crate) mod dead_holders;
 pub(crate) mod error_classes;
 pub(crate) mod fairness;
 pub(crate) mod liveness;
@@ -29,6 +31,7 @@ impl Simulation {
         if self.violation.is_none() {
             self.note_outages();
             self.check_holders();
+            self.check_dead_holders();
             self.check_renewals_stop();
             self.check_progress();
             self.check_succession();

@@ -78,6 +78,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         faults: Vec::new(),
         is_scenario: false,
         has_cloned_processes: false,
+        has_exit_hook: Rng::new(seed, 8).percent(50),
         can_notify: !seed.is_multiple_of(8),
         is_contended: false,
         has_semaphores: false,

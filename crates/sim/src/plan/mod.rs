@@ -59,6 +59,9 @@ pub(crate) struct Plan {
     pub(crate) version_barrier_until: Time,
     /// Whether all processes were restored from one snapshot, and therefore draw the same random numbers.
     pub(crate) has_cloned_processes: bool,
+    /// Whether a process that crashes still shuts its client down, as after an uncaught exception. Otherwise it dies as
+    /// by `SIGKILL`.
+    pub(crate) has_exit_hook: bool,
     /// Whether servers can notify waiters. In production, an ACL may forbid pub/sub.
     pub(crate) can_notify: bool,
     /// Whether all processes compete for the keys all the time. Fairness between processes is checked only then.
@@ -295,7 +298,7 @@ pub(crate) enum FaultKind {
     Pause { process: usize, duration: PauseLength },
     /// The JavaScript thread of a process is blocked, while its engine keeps running.
     Stall { process: usize, duration: Time },
-    /// A process is killed, and a new one replaces it after `duration`.
+    /// A process dies, and a new one replaces it after `duration`. See also [`Plan::has_exit_hook`].
     Crash { process: usize, duration: Time },
     /// A server is suspended. When it resumes, it executes the requests that have arrived in the meantime.
     FreezeServer { server: usize, duration: Time },

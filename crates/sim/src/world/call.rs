@@ -99,6 +99,8 @@ pub(crate) struct Hold {
     pub(crate) granted_at: Time,
     /// Whether the holder has received the event that the lock is lost.
     pub(crate) is_lost: bool,
+    /// Whether the client has then left the lock to expire, so that its call may end without a release.
+    pub(crate) is_left_to_expire: bool,
     /// When the engine sent the first request of the latest extension, or 0 if there has been none.
     pub(crate) extended_at: Time,
     /// The sequence number of the latest extension.

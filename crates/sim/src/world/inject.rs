@@ -252,10 +252,16 @@ impl Simulation {
         }
     }
 
-    /// Kills a process. Its calls end without a release, so their keys stay on the servers until they expire.
+    /// Ends a process. Its holders release nothing, so their keys stay on the servers until they expire.
     fn crash_process(&mut self, process: usize) {
         if !self.processes[process].is_alive {
             return;
+        }
+        self.note_dead_holders(process);
+
+        // A process that is paused can only be killed.
+        if self.plan.has_exit_hook && !self.processes[process].is_paused {
+            self.run_exit_hook(process);
         }
         self.processes[process].kill(self.now);
 
@@ -278,6 +284,18 @@ impl Simulation {
             link.has_timeout_check = false;
             link.reconnect_backoff = MIN_RECONNECT_BACKOFF;
         }
+    }
+
+    /// Shuts the client of a process down, and sends its last requests.
+    fn run_exit_hook(&mut self, process: usize) {
+        self.trace.record(self.now, [22, process as u64, 0], || format!("process {process} runs its exit hook"));
+        self.stats.exits_of_holders +=
+            self.calls.held().filter(|(_, call, _)| call.op.process == process).count() as u64;
+
+        let state = &mut self.processes[process];
+        let local_now = state.read_clock(self.now);
+        state.engine.end_calls(local_now, &mut state.platform, state.client);
+        self.flush_engine(process);
     }
 
     /// Replaces a killed process with a new incarnation, which has a new engine and must connect first.

@@ -178,6 +178,7 @@ impl Simulation {
             permit,
             granted_at: self.now,
             is_lost: false,
+            is_left_to_expire: false,
             extended_at: 0,
             extension_seq: 0,
             refused_by: 0,
@@ -243,7 +244,19 @@ impl Simulation {
         }
         if call.op.releases_on_loss && is_held {
             self.release_call(index);
+        } else if reason == LossReason::QuorumLost {
+            self.let_expire(index);
         }
+    }
+
+    /// Does what the client does when the keys are gone while the holder goes on working.
+    fn let_expire(&mut self, index: usize) {
+        let call = &mut self.calls.all[index];
+        let Some(hold) = &mut call.hold else { return };
+        hold.is_left_to_expire = true;
+
+        let (process, slot) = (call.op.process, call.slot);
+        self.step(process, EngineInput::LetExpire { slot });
     }
 
     /// Extends a call's lock manually, unless the call has released it.
