@@ -237,7 +237,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
  * @example
  * ```ts
  * const redlock = new Redlock({ nodes: ['redis://redis-1:6379', 'redis://redis-2:6379', 'redis://redis-3:6379'] })
- * await redlock.withLock(`lock:product:${id}`, 5000, (lock) => createOrder(id, lock.signal))
+ * await redlock.withLock(`lock:product:${id}`, 5000, () => createOrder(id))
  * ```
  *
  * @typeParam Fencing `true` for an instance with {@link RedlockOptions.fencing}, whose locks are {@link FencedLock}s.

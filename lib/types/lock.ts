@@ -47,10 +47,13 @@ export interface Lock extends AsyncDisposable {
 
   /**
    * Aborts with a {@link LockLostError} if the lock is lost, even if no node responds, and with an `AbortError` once it
-   * is released or transferred. Pass it to calls that return a promise, and await them before the release. For example,
-   * read the body of a response that you have fetched with it inside the callback. A stream or a child process that
-   * gets the signal needs an `'error'` listener, or the abort at the release can end your process. The signal cannot
-   * abort when your process crashes or exits, so a child process then runs on.
+   * is released or transferred. Check it before a write, and let the write finish, because one that you abort can still
+   * land after the release.
+   *
+   * Pass it to reads and waits, and await them before the release. For example, read the body of a response that you
+   * have fetched with it inside the callback. A stream or a child process that gets the signal needs an `'error'`
+   * listener, or the abort at the release can end your process. The signal cannot abort when your process crashes or
+   * exits, so a child process then runs on.
    *
    * `lock.signal.aborted` and `throwIfAborted()` are as accurate as `isHeld`. If you keep the signal in a variable,
    * however, its `aborted` property only catches up with a blocked event loop on the loop's next turn. The same goes
@@ -103,7 +106,7 @@ export interface Lock extends AsyncDisposable {
    * @example
    * ```ts
    * await using lock = await redlock.acquire('lock:report', 10_000)
-   * return await sendReport(lock.signal)
+   * return await sendReport()
    * ```
    */
   [Symbol.asyncDispose](): Promise<void>

@@ -44,7 +44,7 @@ interface LockRequest {
  *
  * @example
  * const redlock = new Redlock([new Redis()], { retryCount: 3 })
- * await redlock.using(['lock:stock'], 5000, async (signal) => sell(signal))
+ * await redlock.using(['lock:stock'], 5000, () => sell())
  */
 export class Redlock extends EventEmitter {
   readonly clients: Set<CompatibleRedisClient>

@@ -25,9 +25,12 @@ export class WarehouseService {
    * negative quantity is a delivery. Resolves with the stock that was left after each booking, and omits the ids that
    * are not booked. Rejects if a later holder of the lock has reached the warehouse.
    */
-  book({ productId, variant }: Item, quantities: Record<string, number>, { signal, fencingToken }: Held) {
+  async book({ productId, variant }: Item, quantities: Record<string, number>, { signal, fencingToken }: Held) {
+    // The request does not get the signal, because aborting it would not keep the warehouse from booking.
+    signal.throwIfAborted()
+
     const headers = { 'fencing-token': String(fencingToken) }
-    return this.ask(`${productId}/${variant}`, { method: 'POST', headers, body: JSON.stringify(quantities), signal })
+    return this.ask(`${productId}/${variant}`, { method: 'POST', headers, body: JSON.stringify(quantities) })
   }
 
   private async ask(path: string, request: RequestInit = {}): Promise<Record<string, number>> {
@@ -38,14 +41,12 @@ export class WarehouseService {
   }
 
   /** Giving up on a request does not stop it, so the warehouse may still work on it after we have released the lock. */
-  private async send(path: string, { signal, ...request }: RequestInit) {
-    const signals = signal ? [signal] : []
-    const limited = { ...request, signal: AbortSignal.any([AbortSignal.timeout(LIMIT_MS), ...signals]) }
+  private async send(path: string, request: RequestInit) {
+    const limited = { ...request, signal: AbortSignal.timeout(LIMIT_MS) }
     try {
       const response = await fetch(`${settings.warehouseUrl}/${path}`, limited)
       return { status: response.status, text: await response.text() }
     } catch (cause) {
-      signal?.throwIfAborted() // the lock was lost
       throw new Refusal(503, 'WAREHOUSE_UNAVAILABLE', 'Please try again in a moment.', 1, { cause })
     }
   }
