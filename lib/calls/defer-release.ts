@@ -67,7 +67,7 @@ export function withDeferredRelease<T>(
 
       // Nobody has to release a lock that has been lost, but the transaction may still need the keys that remain.
       await Promise.all([callbackEnded, lockEnded])
-      lease.abandon()
+      lease.detach()
     }
 
     // This settles the call only if `fn` never ran. It then rejects, or resolves with the undefined of a skipped

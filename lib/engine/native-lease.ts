@@ -74,7 +74,7 @@ export class NativeLease extends Lease implements ResolverOwner {
 
     // close() may get here before the report that the lock has expired, which is then the true reason.
     const reason = this.isHeld ? 'closed' : 'expired'
-    const isNewLoss = !this.isAbandoned && this.markLost(reason, NO_VOTES)
+    const isNewLoss = !this.isDetached && this.markLost(reason, NO_VOTES)
 
     if (!keepsKeys) this.recordRelease(this.holdForTtlInStore().then(toReleaseResult))
     else if (this.letExpireInStore()) this.#client.forget(this)

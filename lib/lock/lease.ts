@@ -112,8 +112,8 @@ export abstract class Lease {
   #releasePromise: Promise<ReleaseResult> | null = null
   /** Whether the release is that of a transfer. */
   #isTransferred = false
-  /** Whether the holder's work has outlasted the callback of `withLock`. See {@link abandon}. */
-  #isAbandoned = false
+  /** Whether the holder's work has outlasted the callback of `withLock`. See {@link detach}. */
+  #isDetached = false
 
   constructor(issuer: LeaseIssuer, request: LockRequest, ttl: number, attempts: number, fencingToken?: number) {
     this.#issuer = issuer
@@ -164,8 +164,8 @@ export abstract class Lease {
     return this.#isTransferred
   }
 
-  get isAbandoned(): boolean {
-    return this.#isAbandoned
+  get isDetached(): boolean {
+    return this.#isDetached
   }
 
   // -- Serving as a fallback
@@ -207,7 +207,7 @@ export abstract class Lease {
       this.#isRunning = false
 
       // This promise never rejects, so an error of the callback cannot be replaced here.
-      if (!this.#isAbandoned && this.#wasLost(await this.finish())) this.#warnIfUnobserved()
+      if (!this.#isDetached && this.#wasLost(await this.finish())) this.#warnIfUnobserved()
       this.#issuer.onRunEnd?.(this)
     }
 
@@ -225,10 +225,10 @@ export abstract class Lease {
    * For a callback that has to return although the holder may still be working. The lock is then not released at the end
    * of {@link run}, but left to expire. If the holder finishes before that, it can still release the lock.
    */
-  abandon(): void {
+  detach(): void {
     if (this.isReleased || !this.letExpireInStore()) return
 
-    this.#isAbandoned = true
+    this.#isDetached = true
     this.#markReleased()
     this.#updateSignal()
   }

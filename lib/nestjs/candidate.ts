@@ -108,7 +108,7 @@ export class Candidate {
       this.#warn(`${getErrorMessage(error)} of the end of its term. Its lock is no longer renewed`)
 
       const lease = LockHandle.findLease(lock)
-      lease?.abandon()
+      lease?.detach()
       this.#runningHooks.then(() => lease?.release())
     }
   }
