@@ -424,7 +424,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const wasExpected = this.#slots.releasing.take(slot) !== undefined
     this.#slots.leases.take(slot)?.finishRelease(outcome)
 
-    // A lock that was left to expire ends unasked. The queue only lets go of a client that it has seen busy.
+    // A lock that was left to expire ends while the client is idle. The queue must check again whether the client may be
+    // garbage-collected, which it does for those that it has retained since its last check.
     if (!wasExpected) this.#completionQueue.retain(this.#queueEntry, this)
   }
 
@@ -474,13 +475,13 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     const { votes } = lease.isReleased ? NO_DETAIL : takeDetail(this.#nativeClient, slot)
     if (!lease.markLost(reason, decodeVotes(votes, this.names))) return
 
+    const isCutShort = !lease.isReleased && !this.isInMemory && this.#nativeClient.isCutShort(slot)
     this.#completionQueue.afterBatch(() => {
       lease.reportLoss(reason)
 
       // The holder may hang, so the lock ends without it. But if the loss has cut its validity short, the remaining keys
       // still keep rivals away from its work. The holder is informed first, since a release lets the next one in.
-      const isCutShort = reason === 'gone' || reason === 'revoked'
-      if (isCutShort && !this.isInMemory) lease.letExpireInStore()
+      if (isCutShort) lease.letExpireInStore()
       else lease.releaseInStore()
     })
   }

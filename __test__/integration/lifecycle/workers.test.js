@@ -19,7 +19,7 @@ const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 /** `scripts/sanitizer.mjs` asks for more. */
 const TERMINATIONS = Number(process.env.QUORLOCK_TEST_TERMINATIONS ?? 20)
 /** The locks of the workers are renewed, so they only expire if the end of their thread stops that. */
-const TTL = 3000
+const TTL = 5000
 /** A call with these options polls so rarely that only a release or an expiry can end its wait. */
 const NO_POLL = { wait: 120_000, retryDelay: 100_000 }
 

@@ -31,6 +31,9 @@ pub(crate) struct QuorumLease {
     granted_at: Instant,
     /// The end of the holder's validity.
     deadline: Instant,
+    /// The deadline that the grant or the latest extension has promised. It stays if nodes lose keys, because the holder
+    /// may have begun a write on the strength of it.
+    promised_until: Instant,
     lost: Option<LossReason>,
     extension: Option<PendingExtension>,
 }
@@ -56,7 +59,7 @@ pub(crate) struct Extended {
 
 impl QuorumLease {
     pub(super) fn new(lock: ReplicatedLock, ttl: Duration, granted_at: Instant, deadline: Instant) -> Self {
-        let lease = Self { lock, ttl, granted_at, deadline, lost: None, extension: None };
+        let lease = Self { lock, ttl, granted_at, deadline, promised_until: deadline, lost: None, extension: None };
         lease.assert_invariants();
         lease
     }
@@ -83,6 +86,10 @@ impl QuorumLease {
     pub(crate) fn deadline(&self) -> Instant {
         self.assert_invariants();
         self.deadline
+    }
+
+    pub(crate) fn promised_until(&self) -> Instant {
+        self.promised_until
     }
 
     pub(crate) fn lost(&self) -> Option<LossReason> {
@@ -114,9 +121,9 @@ impl QuorumLease {
         self.lock.shorten_to_hold(context);
     }
 
-    /// Like [`Self::hold_for_ttl`], but the keys also stay until the deadline, on which the holder may still rely.
+    /// Like [`Self::hold_for_ttl`], but the keys also stay for as long as the holder was promised.
     pub(crate) fn hold_for_ttl_and_validity(&mut self, context: &RedlockContext) {
-        self.lock.hold_until = self.lock.hold_until.max(Some(self.deadline));
+        self.lock.hold_until = self.lock.hold_until.max(Some(self.promised_until));
         self.lock.hold_for_ttl(context, self.ttl);
     }
 
@@ -202,6 +209,7 @@ impl QuorumLease {
         // If the extension began before a handover, the current holder's validity counts from its own grant.
         let valid_from = extension.sent_at.max(self.granted_at);
         self.deadline = self.lock.quorum_valid_until.min(valid_from + context.config.validity(self.ttl));
+        self.promised_until = self.deadline;
 
         Some(Extended { is_manual: extension.is_manual, is_late })
     }
@@ -213,6 +221,7 @@ impl QuorumLease {
         self.granted_at = context.now;
         self.lock.hand_over(ttl);
         self.deadline = self.lock.quorum_valid_until.min(context.now + context.config.validity(ttl));
+        self.promised_until = self.deadline;
 
         if let Some(extension) = &mut self.extension {
             extension.is_manual = false;

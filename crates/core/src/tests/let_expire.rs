@@ -1,7 +1,7 @@
 //! Only its holder frees a key early. If a holder must stop while it may still be working, its keys stay for as long as
 //! it was told that it could rely on them.
 
-use super::fixture::{Fixture, long_wait, ms, multi_key, params};
+use super::fixture::{Fixture, OTHER_LOCK, long_wait, ms, multi_key, params};
 use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, LossReason, ReleaseResult, SlotIndex};
 
 const EXPIRED: ClientEventKind = ClientEventKind::Released(ReleaseResult::Expired);
@@ -105,6 +105,36 @@ fn an_extension_in_flight_fails_when_its_lock_is_left_to_expire() {
     fixture.step(EngineInput::LetExpire { slot });
     fixture.settle();
     assert_eq!(fixture.drain_events(), [(slot, ClientEventKind::ExtendFailed)]);
+}
+
+#[test]
+fn a_lock_is_cut_short_if_it_is_lost_before_the_validity_that_its_holder_was_promised_ends() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.lose_one_of_two_keys();
+    assert!(fixture.engine.is_cut_short(fixture.now, slot));
+
+    let slot = fixture.hold_lock(params("k", ms(1000)));
+    assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Lost(LossReason::Expired));
+    assert!(!fixture.engine.is_cut_short(fixture.now, slot));
+}
+
+#[test]
+fn a_lock_is_also_cut_short_if_it_expires_early_because_a_node_has_lost_one_of_its_keys() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(multi_key(&["a", "b"]));
+    fixture.report_down(2);
+    fixture.step(EngineInput::Extend { slot, ttl: ms(20_000) });
+    fixture.run_for(ms(100));
+    let promised_until = fixture.now + fixture.remaining(slot);
+
+    // The quorum for "b" now needs node 2, which has missed the extension.
+    fixture.nodes[0].set("b", OTHER_LOCK, promised_until);
+    fixture.step(EngineInput::Extend { slot, ttl: ms(20_000) });
+    fixture.run_for(ms(5000));
+    assert_eq!(fixture.event_log.last(), Some(&(slot, ClientEventKind::Lost(LossReason::Expired))));
+
+    assert!(fixture.engine.is_cut_short(fixture.now, slot));
+    assert!(!fixture.engine.is_cut_short(promised_until, slot));
 }
 
 #[test]

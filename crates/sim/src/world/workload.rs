@@ -244,19 +244,22 @@ impl Simulation {
         }
         if call.op.releases_on_loss && is_held {
             self.release_call(index);
-        } else if reason == LossReason::QuorumLost {
-            self.let_expire(index);
+        } else if is_held {
+            self.let_expire_if_cut_short(index);
         }
     }
 
-    /// Does what the client does when the keys are gone while the holder goes on working.
-    fn let_expire(&mut self, index: usize) {
+    /// Does what the client does when a lock is lost early, and its holder goes on working.
+    fn let_expire_if_cut_short(&mut self, index: usize) {
         let call = &mut self.calls.all[index];
         let Some(hold) = &mut call.hold else { return };
-        hold.is_left_to_expire = true;
-
         let (process, slot) = (call.op.process, call.slot);
-        self.step(process, EngineInput::LetExpire { slot });
+
+        let state = &self.processes[process];
+        if state.engine.is_cut_short(state.clock.monotonic(self.now), slot) {
+            hold.is_left_to_expire = true;
+            self.step(process, EngineInput::LetExpire { slot });
+        }
     }
 
     /// Extends a call's lock manually, unless the call has released it.
