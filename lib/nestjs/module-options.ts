@@ -39,8 +39,8 @@ export interface ModuleOptions {
    * - How long a call waits for another holder once the shutdown has begun. It then rejects with a
    *   `RedlockClosedError`. A free key is granted for as long as Nest serves requests.
    * - How long the shutdown waits for a running job of `@DistributedCron`, before the application's own hooks.
-   * - How long the remaining holders may go on after the last request. Their signals then abort, and their locks are
-   *   left to expire.
+   * - How long the remaining holders may go on after the last request. Their signals then abort, and their locks in
+   *   Redis are left to expire.
    * - How long the hooks of `@LeaderElection` may go on after the end of a term, at shutdown or at any other time.
    *
    * @default 4000

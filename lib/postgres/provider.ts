@@ -127,7 +127,7 @@ export class PostgresLockProvider extends BaseLockProvider<false> {
    *
    * @example
    * ```ts
-   * const report = await locks.withLock('job:report', 5000, (lock) => buildReport(lock.signal))
+   * const report = await locks.withLock('job:report', 5000, () => buildReport())
    * ```
    */
   override withLock<T>(
