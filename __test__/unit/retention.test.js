@@ -65,7 +65,7 @@ test('an unreferenced Redlock is garbage-collected once its last lock, which was
     const redlock = new Redlock({ nodes: 'memory' })
     const lock = await redlock.acquire(uniqueKey(), 200, { renew: true, wait: 60_000 })
     await sleep(0) // the instance is idle from here on
-    LockHandle.getLease(lock).detach()
+    LockHandle.getLease(lock).detach(new Promise(() => {}))
     return new WeakRef(redlock[PARTS]().source)
   }
 

@@ -1,10 +1,10 @@
 // The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
 // surrounding transaction commits.
 //
-// It works by wrapping the user's callback in one that lasts until the lock has ended. To the source this is an
+// It works by wrapping the user's callback in one that lasts until `release` is called. To the source this is an
 // ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon
-// as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied here, and a later
-// loss is reported as it is for any call without that option.
+// as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
+// here, and a later loss is reported as it is for any call without that option.
 
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
@@ -35,23 +35,20 @@ export function withDeferredRelease<T>(
   return new Promise((resolve, reject) => {
     const holdUntilReleased = async (lock: Lock) => {
       const lease = LockHandle.getLease(lock)
+      const released = createDeferred<void>()
       const lockEnded = whenAborted(lease.signal)
 
-      // The holder is done once the callback has ended and `release` has been called. The lock then ends without any
-      // `await`, because the process may exit on the next line.
       let hasCallbackEnded = false
       let isReleaseRequested = false
-      const finishIfDone = () => {
-        if (hasCallbackEnded && isReleaseRequested) lease.finish()
-      }
       const onCallbackEnd = () => {
         hasCallbackEnded = true
-        finishIfDone()
+        lease.isHolderDone = isReleaseRequested
       }
       // Users pass `release` directly to other hooks, which may call it with arguments.
       const release = () => {
         isReleaseRequested = true
-        finishIfDone()
+        lease.isHolderDone = hasCallbackEnded
+        released.resolve()
       }
 
       // The hook runs first, so that `fn` is never called if the hook throws.
@@ -61,13 +58,13 @@ export function withDeferredRelease<T>(
 
       const checkedResult = throwIfLost ? rejectIfLost(lease, result.promise) : result.promise
       const callerResult = resolveCallerResult(checkedResult, hookResult)
-      const callbackEnded = callerResult.then(onCallbackEnd, onCallbackEnd)
+      callerResult.then(onCallbackEnd, onCallbackEnd)
       callerResult.then(resolve, reject)
       releaseIfHookRejects(hookResult, result.promise, release, emitter)
 
       // Nobody has to release a lock that has been lost, but the transaction may still need the keys that remain.
-      await Promise.all([callbackEnded, lockEnded])
-      lease.detach()
+      await Promise.allSettled([callerResult, Promise.race([released.promise, lockEnded])])
+      if (!isReleaseRequested) lease.detach(released.promise)
     }
 
     // This settles the call only if `fn` never ran. It then rejects, or resolves with the undefined of a skipped

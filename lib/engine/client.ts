@@ -569,6 +569,9 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   shutDown(timeoutMs: number): void {
+    for (const [, lease] of this.#slots.leases) {
+      if (lease.isHolderDone) lease.holdForTtlInStore()
+    }
     this.#nativeClient.shutdown(timeoutMs)
   }
 

@@ -109,7 +109,7 @@ export class NativeLease extends Lease implements ResolverOwner {
     return (this.#ending ?? this.#client.release(this)) as Promise<ReleaseResult>
   }
 
-  protected holdForTtlInStore(): Promise<ReleaseOutcome> {
+  holdForTtlInStore(): Promise<ReleaseOutcome> {
     return this.#ending ?? this.#client.holdForTtl(this)
   }
 

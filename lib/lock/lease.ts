@@ -86,6 +86,12 @@ export abstract class Lease {
   /** Set by a call whose lock serves more than its callback, and so is not the callback's to transfer. */
   owner: 'a batch' | 'a leader election' | null = null
 
+  /**
+   * Set by `deferRelease` once the holder is done. The release only follows some microtasks later, and the process may
+   * exit before that.
+   */
+  declare isHolderDone?: boolean
+
   readonly #issuer: LeaseIssuer
   /** The emitter of the `FallbackLock` for which the issuer has granted this lock, if any. See {@link degrade}. */
   #fallbackEmitter: Emitter | null = null
@@ -207,7 +213,7 @@ export abstract class Lease {
       this.#isRunning = false
 
       // This promise never rejects, so an error of the callback cannot be replaced here.
-      if (!this.#isDetached && this.#wasLost(await this.finish())) this.#warnIfUnobserved()
+      if (!this.#isDetached && this.#wasLost(await this.#finish())) this.#warnIfUnobserved()
       this.#issuer.onRunEnd?.(this)
     }
 
@@ -216,21 +222,24 @@ export abstract class Lease {
     return result
   }
 
-  /** Ends the lock of a holder that is done, as its options ask. Calling it again does no harm. */
-  finish(): Promise<ReleaseOutcome> {
+  /** Ends the lock of a holder that is done, as its options ask. */
+  #finish(): Promise<ReleaseOutcome> {
     return this.#options.holdForTtl ? this.#holdForTtl() : this.release()
   }
 
   /**
    * For a callback that has to return although the holder may still be working. The lock is then not released at the end
-   * of {@link run}, but left to expire. If the holder finishes before that, it can still release the lock.
+   * of {@link run}, but left to expire.
+   *
+   * @param finished resolves when the holder is done, which frees the keys if they have not expired by then
    */
-  detach(): void {
+  detach(finished: Promise<unknown>): void {
     if (this.isReleased || !this.letExpireInStore()) return
 
     this.#isDetached = true
     this.#markReleased()
     this.#updateSignal()
+    finished.then(() => this.release())
   }
 
   // -- The signal

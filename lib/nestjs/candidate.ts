@@ -106,10 +106,7 @@ export class Candidate {
     } catch (error) {
       this.#resign.abort()
       this.#warn(`${getErrorMessage(error)} of the end of its term. Its lock is no longer renewed`)
-
-      const lease = LockHandle.findLease(lock)
-      lease?.detach()
-      this.#runningHooks.then(() => lease?.release())
+      LockHandle.findLease(lock)?.detach(this.#runningHooks)
     }
   }
 

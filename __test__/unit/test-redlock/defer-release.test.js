@@ -24,6 +24,11 @@ test('if `deferRelease` releases early, the lock is still held until the callbac
   assert.equal(await redlock.isLocked('key'), false)
 })
 
+test('if `deferRelease` releases early, the caller can still check the signal that the callback returns', async (t) => {
+  const signal = await open(t).withLock('key', 1000, (lock) => lock.signal, { deferRelease: (release) => release() })
+  assert.equal(signal.aborted, false)
+})
+
 test('if `deferRelease` never releases, the lock is lost after `maxHold`, and close() returns without waiting', async (t) => {
   const redlock = open(t)
   const lock = await redlock.withLock('key', 1000, (held) => held, { deferRelease: never, maxHold: 3000 })
