@@ -144,7 +144,10 @@ export interface Stats {
   /** How many renewals happened with less than a third of the TTL left. */
   renewedLate: number
 
-  /** How many locks have been released or transferred. */
+  /**
+   * How many locks have been released or transferred. A lock that is left to expire because its holder may still be
+   * working, as at the timeout of `close()`, only counts if that holder frees it after all.
+   */
   released: number
 
   /** How many nodes must grant a lock, see {@link RedlockOptions.quorum}. */
