@@ -1,9 +1,9 @@
 // The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
 // surrounding transaction commits.
 //
-// It works by wrapping the user's callback in one that lasts until `release` is called. To the source this is an
-// ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets the result as soon
-// as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
+// It works by wrapping the user's callback in one that lasts until `release` is called or the lock is lost. To the
+// source this is an ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets
+// the result as soon as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
 // here, and a later loss is reported as it is for any call without that option.
 
 import { withResult } from '../errors/messages'

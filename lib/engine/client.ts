@@ -569,6 +569,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   shutDown(timeoutMs: number): void {
+    // Send the deferred releases that are due. For a lock without `holdForTtl`, this call is a plain release.
     for (const [, lease] of this.#slots.leases) {
       if (lease.isHolderDone) lease.holdForTtlInStore()
     }
