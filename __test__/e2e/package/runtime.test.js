@@ -252,7 +252,7 @@ test("Vite's development server still serves a page's dependencies when the page
 describe('the installed package in Bun and Deno', () => {
   const CALLS = 20
 
-  // The last lock is still held when the process ends.
+  // When the process ends, one lock is still held, and the release of another has not been sent yet.
   const script = `
     import { Redlock } from 'quorlock'
     const options = { nodes: process.argv[2], ...${JSON.stringify(PATIENT)}, wait: 60_000 }
@@ -267,7 +267,10 @@ describe('the installed package in Bun and Deno', () => {
     const calls = Array.from({ length: ${CALLS} }, () => redlock.withLock('key', 10_000, callback))
     await Promise.all(calls)
     await redlock.close()
-    globalThis.held = await new Redlock(options).acquire('held', 60_000)
+    const last = new Redlock(options)
+    globalThis.held = await last.acquire('held', 60_000)
+    const finished = await last.acquire('finished', 60_000)
+    process.prependListener('exit', () => finished.release())
     console.log(calls.length, most)
   `
   const platform = `${process.platform}-${process.arch}`
@@ -277,7 +280,7 @@ describe('the installed package in Bun and Deno', () => {
     ['Bun', '@oven/bun-linux-x64/bin/bun'],
     ['Deno', '@deno/linux-x64-glibc/deno', 'run', '--allow-ffi', '--allow-read', '--allow-env'],
   ]) {
-    test(`locking works in ${name}, in memory and on Redis, and held locks are released when the process exits`, {
+    test(`locking works in ${name}, in memory and on Redis, and an exit frees only the locks that were released`, {
       skip,
     }, async (t) => {
       const server = await RedisServer.start()
@@ -291,7 +294,7 @@ describe('the installed package in Bun and Deno', () => {
         const ended = { status: 0, signal: null, stdout: `${CALLS} 1\n`, stderr: '' }
         assert.deepEqual({ status, signal, stdout, stderr }, ended, nodes)
       }
-      assert.deepEqual(await getLeftoverKeys(server), [])
+      assert.deepEqual(await getLeftoverKeys(server), ['held'])
     })
   }
 })

@@ -190,7 +190,7 @@ fn a_restarted_node_votes_only_after_its_quarantine() {
 }
 
 #[test]
-fn a_dropped_client_releases_its_locks() {
+fn a_dropped_client_leaves_its_lock_to_expire() {
     let harness = TestHarness::new(3);
     let first_client = start_client(&harness);
     let second_client = start_client(&harness);
@@ -199,6 +199,25 @@ fn a_dropped_client_releases_its_locks() {
     drain(&first_client);
     let waiter = acquire(&second_client, 5000, false);
 
+    drop(first_client);
+    advance(&harness, 1000);
+    assert_eq!(drain(&second_client), []);
+
+    advance(&harness, 200);
+    assert_eq!(drain(&second_client), [(waiter, None)]);
+}
+
+#[test]
+fn a_dropped_client_sends_the_release_that_it_has_not_flushed() {
+    let harness = TestHarness::new(3);
+    let first_client = start_client(&harness);
+    let second_client = start_client(&harness);
+
+    let slot = acquire(&first_client, 0, true);
+    drain(&first_client);
+    let waiter = acquire(&second_client, 5000, false);
+
+    first_client.send_event(EngineInput::Release { slot });
     drop(first_client);
     assert_eq!(drain(&second_client), [(waiter, None)]);
     assert_eq!(harness.state().clients.len(), 1);
