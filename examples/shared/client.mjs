@@ -29,8 +29,12 @@ export class Client {
     const running = this.#applications.filter((one) => !one.gone.aborted && !asked.includes(one))
     if (running.length === 0) return { ...UNREACHABLE, body: { code: 'UNREACHABLE', message: 'no process answers' } }
     const application = running[this.#turn++ % running.length]
+
+    // Node.js 20 may garbage-collect an `AbortSignal.timeout()` that only `AbortSignal.any()` refers to, before it fires.
+    const timeout = new AbortController()
+    const timer = setTimeout(() => timeout.abort(), LIMIT_MS).unref()
     try {
-      const signal = AbortSignal.any([AbortSignal.timeout(LIMIT_MS), application.gone])
+      const signal = AbortSignal.any([timeout.signal, application.gone])
       const response = await fetch(`${application.url}${path}`, { method, ...options, signal })
       const isJson = response.headers.get('content-type')?.includes('json')
       const body = isJson ? await response.json() : await response.text()
@@ -38,6 +42,8 @@ export class Client {
       return { status: response.status, body, retryAfter, application }
     } catch {
       return this.#send(method, path, options, [...asked, application])
+    } finally {
+      clearTimeout(timer)
     }
   }
 }
