@@ -199,9 +199,12 @@ fn a_dropped_client_leaves_its_lock_to_expire() {
     drain(&first_client);
     let waiter = acquire(&second_client, 5000, false);
 
+    // Look as time passes, because an early grant would have expired by the end.
     drop(first_client);
-    advance(&harness, 1000);
-    assert_eq!(drain(&second_client), []);
+    for _ in 0..10 {
+        advance(&harness, 100);
+        assert_eq!(drain(&second_client), []);
+    }
 
     advance(&harness, 200);
     assert_eq!(drain(&second_client), [(waiter, None)]);
