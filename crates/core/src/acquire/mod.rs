@@ -419,7 +419,7 @@ impl Acquisition {
 
         match self.phase {
             Phase::AwaitingConnection { .. } => self.proceed_if_connected(context),
-            Phase::Voting if self.split_wait.is_cut_short(context.now()) => self.fail_round(context),
+            Phase::Voting if self.split_wait.is_cut_due(context.now()) => self.fail_round(context),
             Phase::Voting => {
                 self.round.time_out();
                 self.decide(context)

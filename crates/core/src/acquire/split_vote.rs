@@ -31,7 +31,7 @@ impl SplitWait {
         self.cut_at
     }
 
-    pub(super) fn is_cut_short(self, now: Instant) -> bool {
+    pub(super) fn is_cut_due(self, now: Instant) -> bool {
         is_due(self.cut_at, now)
     }
 
