@@ -19,7 +19,7 @@ export class ProductService {
   })
   async sell(variant: string, _product: string) {
     const [{ stock }] = await this.db.query('SELECT stock FROM variants WHERE id = $1', [variant])
-    if (stock === 0) throw new ConflictException('sold out')
+    if (stock <= 0) throw new ConflictException('sold out')
 
     currentLock()?.signal.throwIfAborted()
     await this.db.query('UPDATE variants SET stock = stock - 1 WHERE id = $1', [variant])

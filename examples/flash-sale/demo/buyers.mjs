@@ -16,7 +16,7 @@ const sellInTurn = () => redlock.withLock(STOCK, 5000, sell, { wait: 120_000 })
 // The critical section: this read-modify-write is only correct if no other buyer runs it at the same time.
 async function sell() {
   const left = Number(readFileSync(STOCK, 'utf8'))
-  if (left === 0) return { sold: 0 }
+  if (left <= 0) return { sold: 0 }
   await sleep(WORK_MS)
   writeFileSync(STOCK, String(left - 1).padEnd(8), { flag: 'r+' }) // without the flag, the file is empty for a moment
   return { sold: 1 }
