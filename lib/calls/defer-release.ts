@@ -1,10 +1,13 @@
 // The option `deferRelease` of `withLock()`, which keeps the lock after the callback has ended, for example until a
 // surrounding transaction commits.
 //
-// It works by wrapping the user's callback in one that lasts until `release` is called or the lock is lost. To the
-// source this is an ordinary `withLock()`, so renewals and `close()` need no special cases. The caller, however, gets
-// the result as soon as the user's callback has ended. A later rejection would reach nobody, so `throwIfLost` is applied
-// here, and a later loss is reported as it is for any call without that option.
+// It works by wrapping the user's callback in one that lasts until `release` is called or the lock is lost, so the source
+// renews the lock and waits for it as in any `withLock()`. The lease has to know when the wrapper and the holder do not
+// end together. If the wrapper ends first, after a loss or the timeout of `close()`, it detaches the lease, so that its
+// end frees no keys. If the holder ends first, `isHolderDone` lets a process that exits at once still send the release.
+//
+// The caller gets the result as soon as the user's callback has ended. A later rejection would reach nobody, so
+// `throwIfLost` is applied here, and a later loss is reported as it is for any call without that option.
 
 import { withResult } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
