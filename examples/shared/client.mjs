@@ -6,6 +6,8 @@ const UNREACHABLE = { status: 503, retryAfter: 0.5 }
 export class Client {
   #applications
   #turn = 0
+  /** `{ application, method, path, body, startedAt }`, one for each request that a process has yet to answer. */
+  unanswered = new Set()
 
   /** Each request goes to the next process that runs, as with a load balancer. */
   constructor(...applications) {
@@ -29,6 +31,8 @@ export class Client {
     const running = this.#applications.filter((one) => !one.gone.aborted && !asked.includes(one))
     if (running.length === 0) return { ...UNREACHABLE, body: { code: 'UNREACHABLE', message: 'no process answers' } }
     const application = running[this.#turn++ % running.length]
+    const request = { application, method, path, body: options?.body, startedAt: performance.now() }
+    this.unanswered.add(request)
 
     // Node.js 20 may garbage-collect an `AbortSignal.timeout()` that only `AbortSignal.any()` refers to, before it fires.
     const timeout = new AbortController()
@@ -44,6 +48,7 @@ export class Client {
       return this.#send(method, path, options, [...asked, application])
     } finally {
       clearTimeout(timer)
+      this.unanswered.delete(request)
     }
   }
 }
