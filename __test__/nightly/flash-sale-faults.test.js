@@ -23,13 +23,14 @@ const LIMITS = {
   unansweredMs: 50_000,
   // Faults can follow each other, and each costs a buyer one more retry, with a backoff of up to 12 s.
   refusedMs: 3 * 60_000,
-  // The test runner ends this file after 20 minutes.
+  // The report has to come before the test runner ends this file, after 20 minutes.
   totalMs: 18 * 60_000,
 }
 
 /**
  * Killing or freezing a shop process ends its requests, and so would hide one that hangs. A fault therefore waits while
- * its process has a request older than this. Younger requests are still hit, since faults have to meet work in progress.
+ * its process has a request older than this. Younger requests are still hit, since faults have to meet work in progress,
+ * so a single hang can go unnoticed if a fault follows it that closely.
  */
 const SUSPICIOUS_AFTER_MS = 3000
 
@@ -116,9 +117,8 @@ describe('under random kills and freezes, paid orders and stock add up for every
         injectFaults(40_000, nodes.slice(2)), // so that the quorum is lost now and then
         injectFaults(30_000, [warehouse]),
       ]
-      await Promise.allSettled(loops)
+      await Promise.all(loops.map((loop) => loop.catch((error) => watchdog.abort(error))))
       watchdog.signal.throwIfAborted()
-      await Promise.all(loops)
 
       const unsettled = "SELECT FROM orders WHERE status NOT IN ('paid', 'cancelled')"
       const settled = waitUntil(async () => (await sql(unsettled)).length === 0, 'all orders are settled')

@@ -37,6 +37,11 @@ class Watchdog {
     return this.#failure.signal
   }
 
+  /** Records a failure, unless there has been one already. */
+  abort(error) {
+    this.#failure.abort(error)
+  }
+
   /** Watches the requests of a `Client`. `processes` maps each `Application` to its name. */
   watch(client, processes) {
     this.#requests = client.unanswered
@@ -105,7 +110,7 @@ class Watchdog {
     }
 
     console.error(lines.join('\n'))
-    this.#failure.abort(new Error(problem))
+    this.abort(new Error(problem))
   }
 }
 
