@@ -97,7 +97,10 @@ class Watchdog {
 
   /** Prints the report at once, because the runner only shows a test's error after its teardown. */
   #fail(problem) {
-    const lines = [`${this.#title}: ${problem}`, 'Waiting for:']
+    const lines = [`${this.#title}: ${problem}`]
+    if (this.signal.aborted) lines.push(`The first failure was: ${this.signal.reason}`)
+
+    lines.push('Waiting for:')
     for (const step of this.#steps) lines.push(`  ${step.what}, for ${secondsOf(step)}`)
     if (this.#steps.size === 0) lines.push(`  no step. Node.js is kept alive by: ${process.getActiveResourcesInfo()}`)
 
