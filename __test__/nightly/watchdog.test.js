@@ -38,8 +38,8 @@ async function setUp(t) {
 }
 
 test('the watchdog names a request that a running process leaves unanswered', async (t) => {
-  const { watchdog, client, server, application, advance } = await setUp(t)
-  client.post('/orders', { id: 7 })
+  const { watchdog, client, server, application, gone, advance } = await setUp(t)
+  const answer = client.post('/orders', { id: 7 })
   await once(server, 'request')
 
   advance(5000)
@@ -48,6 +48,10 @@ test('the watchdog names a request that a running process leaves unanswered', as
 
   advance(1000)
   assert.equal(watchdog.signal.reason?.message, 'the shop has not answered POST /orders {"id":7} for 6 s')
+
+  // If the request ended during the next test, clearing its mocked timer would remove one of that test's timers.
+  gone.abort()
+  await answer
 })
 
 test('the watchdog forgets a request whose process has been frozen or killed', async (t) => {
