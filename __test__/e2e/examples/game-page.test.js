@@ -6,9 +6,9 @@
 const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { after, before, describe, test } = require('node:test')
-const { assertPageIsServed, launchPage, load, waitUntil } = require('../e2e/examples/built')
+const { assertPageIsServed, launchPage, load, waitUntil } = require('./built')
 
-const { Client } = createRequire(require.resolve('../../examples/game/package.json'))('pg')
+const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')
 
 const LATEST = '(SELECT max(id) FROM combats)'
 

@@ -4,8 +4,8 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { waitFor } = require('../../testbed/wait')
-const { assertPageIsServed, launchPage, load, open } = require('../e2e/examples/built')
+const { waitFor } = require('../../../testbed/wait')
+const { assertPageIsServed, launchPage, load, open } = require('./built')
 
 /** A whole sale takes much longer than the steps of other tests. */
 const waitUntil = (condition, what) => waitFor(condition, { deadline: 300_000, every: 50, what })
