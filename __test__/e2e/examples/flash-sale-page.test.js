@@ -4,48 +4,14 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { waitFor } = require('../../../testbed/wait')
-const { assertPageIsServed, launchPage, load, open } = require('./built')
-
-/** A whole sale takes much longer than the steps of other tests. */
-const waitUntil = (condition, what) => waitFor(condition, { deadline: 300_000, every: 50, what })
-
-/** Starts the page's program, and keeps its latest events in `page.seen` and `page.failure`, as a browser would. */
-async function startPage() {
-  const { api, child, env, interrupt, url } = await launchPage('flash-sale')
-  const page = {}
-  const leave = new AbortController()
-  const follow = async () => {
-    const { body } = await fetch(`${url}/events`, { signal: leave.signal })
-    let unread = ''
-    for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
-      const events = `${unread}${chunk}`.split('\n\n')
-      unread = events.pop()
-      for (const event of events) {
-        const [, name = 'seen', data] = event.match(/^(?:event: (.*)\n)?data: (.*)$/)
-        page[name] = JSON.parse(data)
-      }
-    }
-  }
-  const following = assert.rejects(follow(), { name: 'AbortError' })
-
-  const press = (name, body = {}) => {
-    const headers = { 'content-type': 'application/json' }
-    return fetch(`${url}/do/${name}`, { method: 'POST', headers, body: JSON.stringify(body) })
-  }
-  const close = async () => {
-    leave.abort()
-    await interrupt()
-    await following
-  }
-  return { api, child, close, env, page, press, url }
-}
+const { assertPageIsServed, load, open } = require('./built')
+const { visitPage } = require('./page')
 
 test("the flash sale's web page reports the true state of a running sale", async (t) => {
   const { findFault, news } = await load('flash-sale/page/news.js')
-  const { api, child, env, page, press, sql, url } = await open(t, 'flash-sale', startPage)
+  const { api, child, env, page, sql, url } = await open(t, 'flash-sale', () => visitPage('flash-sale'))
   const waitForNews = (expected) =>
-    waitUntil(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
+    page.waitUntil(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
   const isRed = () => findFault(page.seen.sale) !== undefined
   const EXACT = /^Exactly 100 shirts sold, to 100 people\. The other 400 paid nothing\./
 
@@ -54,19 +20,22 @@ test("the flash sale's web page reports the true state of a running sale", async
   await t.test(
     "the flash sale's page reports a frozen warehouse, and shows a correct sell-out once the warehouse resumes",
     async () => {
-      await press('change', { name: 'Warehouse', state: 'frozen' })
-      await press('buy', { buyers: 500 })
+      await page.press('change', { name: 'Warehouse', state: 'frozen' })
+      await page.press('buy', { buyers: 500 })
       await waitForNews(/^The warehouse is not running/)
       assert.equal(page.seen.sale.sold, 0)
 
-      await press('change', { name: 'Warehouse', state: 'running' })
+      await page.press('change', { name: 'Warehouse', state: 'running' })
       await waitForNews(EXACT)
       assert.deepEqual([isRed(), page.failure], [false, undefined])
     },
   )
 
   // A payment that ends later would undo a planted status.
-  await waitUntil(async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0, 'the payments')
+  await page.waitUntil(
+    async () => (await sql("SELECT FROM orders WHERE status <> 'paid'")).length === 0,
+    'the payments',
+  )
   const { product } = page.seen.sale
   const [first, second] = await sql("SELECT id, user_id FROM orders WHERE variant = 'M' LIMIT 2")
   const update = (change) => sql(`UPDATE orders SET ${change} WHERE id = '${first.id}'`)
@@ -140,12 +109,12 @@ test("the flash sale's web page reports the true state of a running sale", async
   const cancel = async (condition) => {
     const [{ id }] = await sql(`SELECT id FROM orders WHERE ${condition} LIMIT 1`)
     const isAccepted = async () => (await fetch(`${api}/api/v1/orders/${id}/cancel`, { method: 'POST' })).ok
-    await waitUntil(isAccepted, 'the order is cancelled')
+    await page.waitUntil(isAccepted, 'the order is cancelled')
   }
 
   await t.test("the flash sale's page shows no failure if an order is cancelled after the crowd has gone", async () => {
     await cancel("variant = 'L'")
-    await waitUntil(() => page.seen.sale.stock?.L === 1, 'the shirt is back in the warehouse')
+    await page.waitUntil(() => page.seen.sale.stock?.L === 1, 'the shirt is back in the warehouse')
     assert.equal(findFault(page.seen.sale), undefined)
     await waitForNews(/^99 shirts sold, to 99 people\. 1 order was cancelled\. The other 400 paid nothing\./)
   })
@@ -154,14 +123,14 @@ test("the flash sale's web page reports the true state of a running sale", async
     "the flash sale's page shows the shirts of a restock only once they have arrived or are sold",
     async () => {
       const changeQuorum = (state) =>
-        Promise.all(['A', 'B'].map((letter) => press('change', { name: `Lock server ${letter}`, state })))
-      const waitForSale = (condition, what) => waitUntil(() => condition(page.seen.sale), what)
-      await press('open', { isLocked: true })
+        Promise.all(['A', 'B'].map((letter) => page.press('change', { name: `Lock server ${letter}`, state })))
+      const waitForSale = (condition, what) => page.waitUntil(() => condition(page.seen.sale), what)
+      await page.press('open', { isLocked: true })
       await changeQuorum('frozen')
-      await press('buy', { buyers: 1 })
+      await page.press('buy', { buyers: 1 })
       await waitForSale(({ waiting }) => waiting === 1, 'the visitor waits')
 
-      const restocked = press('restock')
+      const restocked = page.press('restock')
       try {
         await waitForSale(({ isRestocking }) => isRestocking, 'the restock has begun')
         assert.equal(page.seen.sale.left, 100)
@@ -194,31 +163,33 @@ test("the flash sale's web page reports the true state of a running sale", async
     async () => {
       await waitForNews(/^You have a shirt/)
       await cancel(`product_id = '${page.seen.sale.product}'`)
-      await waitUntil(() => page.seen.sale.sold === 0, 'the page has seen the cancellation')
+      await page.waitUntil(() => page.seen.sale.sold === 0, 'the page has seen the cancellation')
       assert.match(news(page.seen).join(' '), /^Send 500 buyers/)
     },
   )
 
   await t.test("the flash sale's page shows that the shop oversells when locking is off", async () => {
-    await press('open', { isLocked: false })
-    await press('buy', { buyers: 500 })
-    await waitUntil(() => !page.seen.sale.isLocked && page.seen.sale.sold > 100, 'the shop oversells')
+    await page.press('open', { isLocked: false })
+    await page.press('buy', { buyers: 500 })
+    await page.waitUntil(() => !page.seen.sale.isLocked && page.seen.sale.sold > 100, 'the shop oversells')
     assert.equal(isRed(), true)
     assert.ok(page.seen.sale.shelf.some(({ buyers }) => buyers[0] > 1))
-    await press('open', { isLocked: true })
+    await page.press('open', { isLocked: true })
   })
 
   await t.test("the flash sale's page shows and logs the error if a buyer gets an HTTP 500", async () => {
+    page.expectFailure(/unexpected response 500/)
     await sql('ALTER TABLE orders ADD CHECK (quantity > 1) NOT VALID')
-    await press('buy', { buyers: 1 })
-    await waitUntil(() => /unexpected response 500/.test(page.failure), 'the page shows the error')
-    await waitUntil(() => /unexpected response 500/.test(child.stderr), 'the error is printed')
+    await page.press('buy', { buyers: 1 })
+    await page.waitUntil(() => /unexpected response 500/.test(page.failure), 'the page shows the error')
+    await page.waitUntil(() => /unexpected response 500/.test(child.stderr), 'the error is printed')
   })
 
   await t.test("the flash sale's page shows and logs the error if the orders cannot be counted", async () => {
+    page.expectFailure(/"orders" does not exist/)
     await sql('ALTER TABLE orders RENAME TO gone')
-    await waitUntil(() => /"orders" does not exist/.test(page.failure), 'the page shows the error')
-    await waitUntil(() => /"orders" does not exist/.test(child.stderr), 'the error is printed')
+    await page.waitUntil(() => /"orders" does not exist/.test(page.failure), 'the page shows the error')
+    await page.waitUntil(() => /"orders" does not exist/.test(child.stderr), 'the error is printed')
   })
 })
 

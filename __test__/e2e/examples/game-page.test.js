@@ -6,7 +6,8 @@
 const assert = require('node:assert/strict')
 const { createRequire } = require('node:module')
 const { after, before, describe, test } = require('node:test')
-const { assertPageIsServed, launchPage, load, waitUntil } = require('./built')
+const { assertPageIsServed, load } = require('./built')
+const { visitPage } = require('./page')
 
 const { Client } = createRequire(require.resolve('../../../examples/game/package.json'))('pg')
 
@@ -14,43 +15,29 @@ const LATEST = '(SELECT max(id) FROM combats)'
 
 describe("the game's page", () => {
   let launcher
-  let url
+  let page
   let database
   let judge
 
   before(async () => {
     judge = (await load('game/page/verdicts.js')).judge
-    launcher = await launchPage('game')
-    url = launcher.url
+    launcher = await visitPage('game')
+    page = launcher.page
     database = new Client({ connectionString: launcher.env.DATABASE_URL })
     await database.connect()
   })
 
   after(async () => {
     await database?.end()
-    await launcher?.interrupt()
+    await launcher?.close()
   })
 
   const sql = (text) => database.query(text)
 
-  function press(button, body = {}) {
-    const headers = { 'content-type': 'application/json' }
-    return fetch(`${url}/do/${button}`, { method: 'POST', headers, body: JSON.stringify(body) })
-  }
-
-  async function readVerdicts() {
-    const { body } = await fetch(`${url}/events`)
-    let received = ''
-    for await (const chunk of body.pipeThrough(new TextDecoderStream())) {
-      received += chunk
-      const [, data] = received.match(/^data: (.*)\n\n/m) ?? []
-      if (data) return judge(JSON.parse(data))
-    }
-    throw new Error('the stream of events has ended')
-  }
+  const readVerdicts = async () => judge(await page.readNextState())
 
   const createVerdictWaiter = (isRed) => (name, pattern) =>
-    waitUntil(async () => {
+    page.waitUntil(async () => {
       const { text, isWrong = false } = (await readVerdicts())[name]
       assert.match(text, pattern)
       assert.equal(isWrong, isRed)
@@ -59,7 +46,7 @@ describe("the game's page", () => {
   const [waitForGreen, waitForRed] = [createVerdictWaiter(false), createVerdictWaiter(true)]
 
   /** A battle that does not end during a test. */
-  const openBattle = (isLocked) => press('open', { isLocked, turns: 100 })
+  const openBattle = (isLocked) => page.press('open', { isLocked, turns: 100 })
 
   test("the game's command serves its page, on which the first battle fills without a button being pressed", async () => {
     await assertPageIsServed(launcher)
@@ -68,7 +55,7 @@ describe("the game's page", () => {
   })
 
   test("the game's page does not report the visitor's attempt to join one battle as news of the next", async () => {
-    await press('join')
+    await page.press('join')
     const { rows } = await sql('INSERT INTO combats (turns, turn_ms) VALUES (100, 2000) RETURNING id')
     await sql(`
       INSERT INTO seats SELECT ${rows[0].id}, seat, player_id FROM seats WHERE combat_id = 1;
@@ -80,7 +67,7 @@ describe("the game's page", () => {
     await openBattle(true)
     await waitForGreen('battle', /^Ten are in, ten are not/)
     await waitForGreen('rule', /^The lock gives it to one/)
-    await press('join')
+    await page.press('join')
     await waitForGreen('battle', /^All ten places are taken/)
 
     await sql(`INSERT INTO seats VALUES (${LATEST}, 10, 'You')`)
@@ -95,22 +82,24 @@ describe("the game's page", () => {
   })
 
   test("the game's page shows an overfilled battle as a failure when locking is off, even after the battle ends", async () => {
-    await press('open', { isLocked: false, turns: 1 })
+    await page.press('open', { isLocked: false, turns: 1 })
     await waitForGreen('turns', /^The battle is over/)
     await waitForRed('battle', /players are in a battle for ten|share a place/)
   })
 
   test("the game's page reports a database failure during a withdrawal as an HTTP 500, not as a refused withdrawal", async () => {
+    page.expectFailure(/withdrawals was answered with 500/)
     await sql('ALTER TABLE withdrawals RENAME officer_id TO planted')
-    const response = await press('withdraw')
-    await sql('ALTER TABLE withdrawals RENAME planted TO officer_id')
-    assert.equal(response.status, 500)
-    assert.match(await response.text(), /withdrawals was answered with 500/)
+    try {
+      await assert.rejects(page.press('withdraw'), /"withdraw" failed with 500: .*withdrawals was answered with 500/)
+    } finally {
+      await sql('ALTER TABLE withdrawals RENAME planted TO officer_id')
+    }
     await waitForGreen('treasury', /^One withdrawal a day is allowed/)
   })
 
   test("the game's page shows a failure if gold is missing, a withdrawal is lost, or a guild withdraws twice", async () => {
-    await press('withdraw')
+    await page.press('withdraw')
     await waitForGreen('treasury', /^\w+ has 100 gold\. \w+ asked at the same moment and was refused/)
 
     await sql('DELETE FROM withdrawals')
@@ -120,7 +109,7 @@ describe("the game's page", () => {
     await waitForRed('treasury', /^Officers paid: 1 of 2\. Withdrawals in the database: 0/)
 
     await sql('ALTER TABLE withdrawals DROP CONSTRAINT withdrawals_pkey')
-    await press('withdraw')
+    await page.press('withdraw')
     await waitForRed('treasury', /more than once in a day/)
   })
 
@@ -135,8 +124,8 @@ describe("the game's page", () => {
 
   test("the game's page shows no failure when a process is killed during a turn, but does when a turn is played twice", async () => {
     await openBattle(true)
-    await waitUntil(async () => {
-      await press('kill')
+    await page.waitUntil(async () => {
+      await page.press('kill')
       return /^Game process \d was killed/.test((await readVerdicts()).turns.text)
     }, 'a process in the middle of a turn')
     await waitForGreen('turns', /Another one played it again, and it counts once|just after it had finished/)
