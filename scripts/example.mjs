@@ -8,6 +8,7 @@ const examples = ['flash-sale', 'game']
 const [name, ...args] = process.argv.slice(2)
 if (!examples.includes(name)) {
   process.stderr.write(`Usage: npm run example -- ${examples.join(' | ')} [options]\n`)
+  process.stderr.write('The inventory example runs on its own: see examples/inventory/README.md\n')
   process.exit(2)
 }
 

@@ -100,6 +100,13 @@ test('.ci/run reaches every test file through the npm scripts, and .ci/nightly t
   assert.deepEqual(findUnreached('.ci/nightly', nightly), [])
 })
 
+test('`npm run example -- inventory` leads to the README of that example', () => {
+  const { status, stderr } = run(['scripts/example.mjs', 'inventory'])
+  assert.equal(status, 2)
+  assert.match(stderr, /see examples\/inventory\/README\.md/)
+  assert.match(read('examples/inventory/README.md'), /^## Run it/m)
+})
+
 test('every npm script that a page about this repository or a workflow names exists', () => {
   const pages = ['README.md', 'CONTRIBUTING.md', 'docs/explanation/verification.md', 'benchmarks/RESULTS.md']
   const examples = ['flash-sale', 'game'].map((name) => `examples/${name}/README.md`)
