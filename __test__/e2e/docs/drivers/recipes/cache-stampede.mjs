@@ -8,9 +8,10 @@ export default {
   'prices.service.ts': async ({ PricesService, PricingApi }, { startApp, require, nodes }) => {
     const { Redis } = require('ioredis')
     const fetchPrice = mock.fn(async () => '9.99')
+    const cache = new Redis(nodes[0])
     const providers = [
       PricesService,
-      { provide: Redis, useValue: new Redis(nodes[0]) },
+      { provide: Redis, useValue: cache },
       { provide: PricingApi, useValue: { fetchPrice } },
     ]
     const apps = [await startApp({ providers }), await startApp({ providers })]
@@ -32,5 +33,29 @@ export default {
     await waitFor(() => calls === 1)
     await Promise.all([first, ...Array.from({ length: 24 }, fail)])
     assert.equal(calls, 2)
+
+    /** A load has fetched the old price, and stores it only when the writer has deleted the entry or waits for the lock. */
+    async function readAfterChangeDuringLoad(productId, invalidate) {
+      let invalidation
+      fetchPrice.mock.mockImplementation(async () => {
+        fetchPrice.mock.mockImplementation(async () => 'new')
+
+        let isInvalidated = false
+        invalidation = invalidate().then(() => {
+          isInvalidated = true
+        })
+        await waitFor(() => isInvalidated || redlock.heldLocks().some(({ waiting }) => waiting > 0))
+        return 'old'
+      })
+
+      assert.equal(await instances[0].getPrice(productId), 'old')
+      await invalidation
+      return instances[1].getPrice(productId)
+    }
+
+    const deleteWithoutLock = () => cache.del('price:41')
+    const deleteUnderLock = () => redlock.withLock('lock:price:42', 5000, () => cache.del('price:42'))
+    assert.equal(await readAfterChangeDuringLoad('41', deleteWithoutLock), 'old', 'a load undoes a plain deletion')
+    assert.equal(await readAfterChangeDuringLoad('42', deleteUnderLock), 'new', 'a deletion under the lock lasts')
   },
 }
