@@ -7,9 +7,12 @@ const { test } = require('node:test')
 const { assertPageIsServed, load, open } = require('./built')
 const { visitPage } = require('./page')
 
+/** A whole sale takes much longer than the steps of other tests. */
+const visitSale = () => visitPage('flash-sale', { deadlineMs: 300_000 })
+
 test("the flash sale's web page reports the true state of a running sale", async (t) => {
   const { findFault, news } = await load('flash-sale/page/news.js')
-  const { api, child, env, page, sql, url } = await open(t, 'flash-sale', () => visitPage('flash-sale'))
+  const { api, child, env, page, sql, url } = await open(t, 'flash-sale', visitSale)
   const waitForNews = (expected) =>
     page.waitUntil(() => assert.match(news(page.seen).join(' '), expected) ?? true, 'the page says it')
   const isRed = () => findFault(page.seen.sale) !== undefined
@@ -108,7 +111,11 @@ test("the flash sale's web page reports the true state of a running sale", async
 
   const cancel = async (condition) => {
     const [{ id }] = await sql(`SELECT id FROM orders WHERE ${condition} LIMIT 1`)
-    const isAccepted = async () => (await fetch(`${api}/api/v1/orders/${id}/cancel`, { method: 'POST' })).ok
+    const isAccepted = async () => {
+      const response = await fetch(`${api}/api/v1/orders/${id}/cancel`, { method: 'POST' })
+      if (response.status === 500) throw new Error(`the cancellation failed: ${await response.text()}`)
+      return response.ok
+    }
     await page.waitUntil(isAccepted, 'the order is cancelled')
   }
 
@@ -131,6 +138,7 @@ test("the flash sale's web page reports the true state of a running sale", async
       await waitForSale(({ waiting }) => waiting === 1, 'the visitor waits')
 
       const restocked = page.press('restock')
+      restocked.catch(() => {}) // it is awaited below
       try {
         await waitForSale(({ isRestocking }) => isRestocking, 'the restock has begun')
         assert.equal(page.seen.sale.left, 100)

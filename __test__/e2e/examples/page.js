@@ -2,11 +2,9 @@
 
 // Visits an example's web page as a browser would: it follows the page's events, and presses its buttons over HTTP.
 
+const { AssertionError } = require('node:assert')
 const { waitFor } = require('../../../testbed/wait')
 const { launchPage } = require('./built')
-
-/** A whole sale takes much longer than the steps of other tests. The deadline only ends a test that has failed. */
-const DEADLINE_MS = 300_000
 
 /** Yields each server-sent event of a page as `{ name, data }`. It throws when the stream ends. */
 async function* readEvents(url, signal) {
@@ -24,8 +22,8 @@ async function* readEvents(url, signal) {
 }
 
 /**
- * A page that is open. Once it has shown an error that no test expects, or its program has ended, every pending and later
- * call rejects with that error, because the test would otherwise wait until its deadline and then report only a symptom.
+ * A page that is open. Once it has shown an error that no test expects, or has lost its program, every pending and later
+ * call rejects, because the test would otherwise wait until its deadline and then report only a symptom.
  */
 class Page {
   /** The latest state that the page has received. */
@@ -34,13 +32,15 @@ class Page {
   failure
 
   #url
+  #deadlineMs
   #expectedFailures = []
   #leave = new AbortController()
   /** Resolves when the page is closed, and rejects with its first unexpected error. */
   #following
 
-  constructor({ url, child }) {
+  constructor({ url, child }, deadlineMs) {
     this.#url = url
+    this.#deadlineMs = deadlineMs
     this.#following = this.#follow(child)
     this.#following.catch(() => {}) // the next call reports it
   }
@@ -83,10 +83,21 @@ class Page {
     })
   }
 
-  /** Like `waitFor`, it takes a condition that throws for "not yet". */
-  waitUntil(condition, what) {
-    const isOver = () => this.#leave.signal.aborted || condition()
-    return this.#runUnlessFailed(() => waitFor(isOver, { deadline: DEADLINE_MS, every: 50, what }))
+  /** Waits until `condition` is true. A failed assertion in it means "not yet", whereas any other error ends the wait. */
+  async waitUntil(condition, what) {
+    let unexpected
+    const isOver = async () => {
+      try {
+        return this.#leave.signal.aborted || (this.seen !== undefined && (await condition()))
+      } catch (error) {
+        if (error instanceof AssertionError) throw error
+        unexpected = error
+        return true
+      }
+    }
+
+    await this.#runUnlessFailed(() => waitFor(isOver, { deadline: this.#deadlineMs, every: 50, what }))
+    if (unexpected) throw unexpected
   }
 
   close() {
@@ -99,10 +110,10 @@ class Page {
   }
 }
 
-/** Like `launchPage`, but also opens the `page`. `close()` ends both. */
-async function visitPage(name) {
+/** Like `launchPage`, but also opens the `page`. `close()` ends both. The deadline only ends a wait that has failed. */
+async function visitPage(name, { deadlineMs = 120_000 } = {}) {
   const launcher = await launchPage(name)
-  const page = new Page(launcher)
+  const page = new Page(launcher, deadlineMs)
   return { ...launcher, page, close: () => page.close().finally(launcher.interrupt) }
 }
 
