@@ -125,7 +125,7 @@ describe("the game's page", () => {
   test("the game's page shows no failure when a process is killed during a turn, but does when a turn is played twice", async () => {
     await openBattle(true)
     await page.waitUntil(async () => {
-      await page.press('kill')
+      await Promise.all([page.press('kill'), page.press('kill')]) // a double click must not restart a process twice
       return /^Game process \d was killed/.test((await readVerdicts()).turns.text)
     }, 'a process in the middle of a turn')
     await waitForGreen('turns', /Another one played it again, and it counts once|just after it had finished/)

@@ -60,6 +60,7 @@ export async function openGame(port) {
   /** The latest result of each button: `withdrawn`, and `joined` and `killed`, which name the battle they are about. */
   const news = {}
   let officers = PLAYERS
+  let killing
   const join = (combat, playerId) => ask(`combats/${combat}/seats`, { playerId }, 'FULL')
   const actions = {
     /** Twenty players want the ten places of a new battle. */
@@ -91,24 +92,32 @@ export async function openGame(port) {
       news.withdrawn = { paid, refused: both.filter((name) => !paid.includes(name)) }
     },
 
-    /** Kills the process that plays a turn now. It starts again after a while. */
-    async kill() {
-      for (let tries = 0; tries < 100 && !applications.some(({ gone }) => gone.aborted); tries++) {
-        const { rows } = await database.query(PLAYING)
-        const index = applications.findIndex(({ pid }) => rows[0]?.name === `node ${pid}`)
-        if (index === -1) {
-          await sleep(50)
-          continue
-        }
-        await applications[index].kill()
-        news.killed = { combat: rows[0].id, number: index + 1, pid: applications[index].pid, turn: rows[0].turn }
-        await sleep(RESTART_MS)
-        return applications[index].launch()
-      }
-      const { id } = (await look()).combat
-      if (news.killed?.combat !== id) news.killed = { combat: id } // no process was in the middle of a turn
-      return undefined
+    /** The presses of a double click share one kill, because each would otherwise restart the same process. */
+    kill() {
+      killing ??= killPlayingProcess().finally(() => {
+        killing = undefined
+      })
+      return killing
     },
+  }
+
+  /** Kills the process that plays a turn now. It starts again after a while. */
+  async function killPlayingProcess() {
+    for (let tries = 0; tries < 100 && !applications.some(({ gone }) => gone.aborted); tries++) {
+      const { rows } = await database.query(PLAYING)
+      const index = applications.findIndex(({ pid }) => rows[0]?.name === `node ${pid}`)
+      if (index === -1) {
+        await sleep(50)
+        continue
+      }
+      await applications[index].kill()
+      news.killed = { combat: rows[0].id, number: index + 1, pid: applications[index].pid, turn: rows[0].turn }
+      await sleep(RESTART_MS)
+      return applications[index].launch()
+    }
+    const { id } = (await look()).combat
+    if (news.killed?.combat !== id) news.killed = { combat: id } // no process was in the middle of a turn
+    return undefined
   }
 
   async function look() {
