@@ -86,7 +86,9 @@ export async function openGame(port) {
     async withdraw() {
       const withdraw = (officerId) => ask('guilds/1/withdrawals', { officerId, gold: 100 }, 'WITHDRAWN_TODAY')
       const both = officers.slice(0, 2)
-      const answers = await Promise.all(both.map(withdraw))
+      const requests = both.map(withdraw)
+      await Promise.allSettled(requests) // if one fails, the other must not withdraw after the button has answered
+      const answers = await Promise.all(requests)
       const paid = both.filter((_, i) => answers[i])
       officers = officers.filter((name) => !paid.includes(name))
       news.withdrawn = { paid, refused: both.filter((name) => !paid.includes(name)) }
