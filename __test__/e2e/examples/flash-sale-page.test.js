@@ -45,13 +45,14 @@ test("the flash sale's web page reports the true state of a running sale", async
   const giveTo = (buyer) => update(`user_id = '${buyer}', idempotency_key = 'planted'`)
   const [{ refused }] = await sql(`
     SELECT 'buyer-' || n AS refused FROM generate_series(1, 500) AS n EXCEPT SELECT user_id FROM orders`)
-  const book = (quantity, id = 'planted') => {
+  const book = async (quantity, id = 'planted') => {
     const headers = { 'fencing-token': String(Number.MAX_SAFE_INTEGER) }
-    return fetch(`${env.WAREHOUSE_URL}/${product}/M`, {
+    const response = await fetch(`${env.WAREHOUSE_URL}/${product}/M`, {
       method: 'POST',
       headers,
       body: JSON.stringify({ [id]: quantity }),
     })
+    assert.equal(response.status, 200, await response.text())
   }
 
   for (const { fault, plant, undo, verdict } of [
@@ -113,8 +114,8 @@ test("the flash sale's web page reports the true state of a running sale", async
     const [{ id }] = await sql(`SELECT id FROM orders WHERE ${condition} LIMIT 1`)
     const isAccepted = async () => {
       const response = await fetch(`${api}/api/v1/orders/${id}/cancel`, { method: 'POST' })
-      if (response.status === 500) throw new Error(`the cancellation failed: ${await response.text()}`)
-      return response.ok
+      if (response.ok || response.headers.has('retry-after')) return response.ok
+      throw new Error(`the cancellation failed with ${response.status}: ${await response.text()}`)
     }
     await page.waitUntil(isAccepted, 'the order is cancelled')
   }
