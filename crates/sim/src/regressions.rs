@@ -97,6 +97,42 @@ fn a_waiter_with_a_larger_limit_than_the_one_ahead_may_have_to_poll() {
     });
 }
 
+/// One process makes a call for each of these key masks. The first holds its key, and each later one queues behind the
+/// one before. The servers freeze before the last call, which gives up at 100 ms, within the priority period of the
+/// call ahead.
+fn check_local_queue_during_outage(key_masks: &[u8], hold_for: Time) {
+    check_scenario(5, |_, plan, ops| {
+        plan.heal_at = 5000 * MS;
+
+        let freeze = |server| Fault::at(35 * MS, FaultKind::FreezeServer { server, duration: 1000 * MS });
+        plan.faults.extend((0..3).map(freeze));
+
+        let create_op = |(&keys, position): (&u8, u64)| Op { keys, ..acquire(plan, 0, position * 10 * MS, hold_for) };
+        ops.extend(key_masks.iter().zip(1..).map(create_op));
+
+        if let Some(last) = ops.last_mut() {
+            last.at = 50 * MS;
+            last.retry =
+                RetryPolicy::new(Duration::from_millis(50), Duration::from_millis(5), Duration::from_millis(40));
+        }
+    });
+}
+
+#[test]
+fn a_local_holder_of_another_key_is_a_rival_if_the_call_ahead_waits_for_it() {
+    check_local_queue_during_outage(&[0b10, 0b11, 0b01], 500 * MS);
+}
+
+#[test]
+fn a_local_holder_is_a_rival_through_a_chain_of_waiters() {
+    check_local_queue_during_outage(&[0b100, 0b110, 0b011, 0b001], 500 * MS);
+}
+
+#[test]
+fn a_local_holder_of_another_key_was_a_rival_even_if_it_has_just_released() {
+    check_local_queue_during_outage(&[0b10, 0b11, 0b01], 80 * MS);
+}
+
 /// A receiver presents its ticket at about 500 ms, and is then stalled for 280 ms. At `jump_at`, the clocks of all
 /// servers jump so far that the key expires, and a stranger acquires it.
 fn check_clock_jump_during_transfer(jump_at: Time) -> Stats {

@@ -76,6 +76,10 @@ impl Simulation {
             return true;
         }
 
+        if blocker == Some(&LocalBlocker::Waiter) && self.has_waited_for_other_key(call) {
+            return true;
+        }
+
         // Another call of the process is a rival if it has the lock, or as long as its attempt has met no fault.
         let has_local_holder = blocker.is_some_and(LocalBlocker::proves_holder);
         !companions.is_empty() && (has_local_holder || !self.has_only_met_faults(call))
@@ -84,6 +88,25 @@ impl Simulation {
     fn has_seen_rival(&self, call: &Call, since: Time) -> bool {
         let seen_at = &self.processes[call.op.process].rival_seen_at;
         key_indices(call.op.keys).any(|key| seen_at[key] >= Some(since))
+    }
+
+    /// Whether the calls ahead of this one in the local queue need a further key, which was taken during its wait. In
+    /// their priority period they keep this call's keys meanwhile, so it would have waited without an outage, too.
+    fn has_waited_for_other_key(&self, call: &Call) -> bool {
+        let process = call.op.process;
+
+        let mut needed_keys = call.op.keys;
+        for other in self.calls.open.iter().rev().map(|index| &self.calls.all[*index]) {
+            let is_earlier_waiter = other.op.process == process && other.order < call.order && other.waits_for_key();
+            if is_earlier_waiter && other.op.keys & needed_keys != 0 {
+                needed_keys |= other.op.keys;
+            }
+        }
+        let other_keys = needed_keys & !call.op.keys;
+
+        let holds_one = |holder: &Call| holder.op.process == process && holder.op.keys & other_keys != 0;
+        let was_taken = |key: usize| self.processes[process].rival_seen_at[key] >= Some(call.started_at);
+        self.calls.held().any(|(_, holder, _)| holds_one(holder)) || key_indices(other_keys).any(was_taken)
     }
 
     /// The other calls of the process for the same keys that were open during this call, or during one of those.
