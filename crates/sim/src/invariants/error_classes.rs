@@ -94,18 +94,23 @@ impl Simulation {
     /// their priority period they keep this call's keys meanwhile, so it would have waited without an outage, too.
     fn has_waited_for_other_key(&self, call: &Call) -> bool {
         let process = call.op.process;
+        let wait = call.op.retry.wait.as_nanos() as Time;
+
+        // The first period lasts 100 ms and each later one four times as long, so a waiter's age limits its period.
+        let may_keep_keys = |other: &Call| wait <= 100 * MS + 3 * (call.started_at - other.started_at);
 
         let mut needed_keys = call.op.keys;
         for other in self.calls.open.iter().rev().map(|index| &self.calls.all[*index]) {
             let is_earlier_waiter = other.op.process == process && other.order < call.order && other.waits_for_key();
-            if is_earlier_waiter && other.op.keys & needed_keys != 0 {
+            if is_earlier_waiter && other.op.keys & needed_keys != 0 && may_keep_keys(other) {
                 needed_keys |= other.op.keys;
             }
         }
         let other_keys = needed_keys & !call.op.keys;
 
         let holds_one = |holder: &Call| holder.op.process == process && holder.op.keys & other_keys != 0;
-        let was_taken = |key: usize| self.processes[process].rival_seen_at[key] >= Some(call.started_at);
+        // A call that has spent nine tenths of its wait behind an unanswered round has met the outage.
+        let was_taken = |key: usize| self.processes[process].rival_seen_at[key] >= Some(call.started_at + wait / 10);
         self.calls.held().any(|(_, holder, _)| holds_one(holder)) || key_indices(other_keys).any(was_taken)
     }
 
