@@ -161,3 +161,19 @@ fn a_ticket_is_not_redeemed_after_a_clock_jump_has_let_a_stranger_in() {
     let stats = check_clock_jump_during_transfer(300 * MS);
     assert_eq!((stats.transfers, stats.redemptions), (5, 0));
 }
+
+/// The holder is told of its loss, and its extension falls into a stall during which the lock expires.
+#[test]
+fn a_lock_that_was_left_to_expire_is_not_extended() {
+    check_scenario(5, |_, plan, ops| {
+        plan.fault_model = FaultModel::BeyondAssumptions;
+        plan.heal_at = 5000 * MS;
+
+        plan.faults.extend([0, 2].map(|server| Fault::at(50 * MS, FaultKind::Flush { server, fences: false })));
+        plan.faults.push(Fault::at(1200 * MS, FaultKind::Stall { process: 0, duration: 2500 * MS }));
+
+        let extend = Some((1500 * MS, Duration::from_secs(1)));
+        let holder = Op { renew: true, extend, ..acquire(plan, 0, MS, 1600 * MS) };
+        *ops = vec![holder, acquire(plan, 1, 100 * MS, 1000 * MS)];
+    });
+}

@@ -262,11 +262,15 @@ impl Simulation {
         }
     }
 
-    /// Extends a call's lock manually, unless the call has released it.
+    /// Extends a call's lock manually, unless the call has released it or left it to expire.
     pub(crate) fn extend_call(&mut self, index: usize) {
         let call = &mut self.calls.all[index];
         let Some((_, ttl)) = call.op.extend else { return };
         if call.state != CallState::Held {
+            return;
+        }
+        // The client has marked such a lock as lost, and rejects its extension without asking the engine.
+        if call.hold.as_ref().is_some_and(|hold| hold.is_left_to_expire) {
             return;
         }
         call.is_extending = true;
