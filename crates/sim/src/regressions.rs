@@ -177,3 +177,20 @@ fn a_lock_that_was_left_to_expire_is_not_extended() {
         *ops = vec![holder, acquire(plan, 1, 100 * MS, 1000 * MS)];
     });
 }
+
+/// The servers are so slow that the window stays small, and the calls have their only rounds one after the other.
+#[test]
+fn a_call_that_tries_once_may_wait_for_the_rounds_of_several_earlier_calls() {
+    check_scenario(5, |_, plan, ops| {
+        plan.config.initial_window = 1;
+        plan.config.connect_timeout = Duration::from_millis(100);
+        plan.latency.base_us = 200_000;
+        plan.latency.slow_per_mille = 1;
+        plan.latency.slow_max_us = 1000;
+        plan.heal_at = 10_000 * MS;
+
+        let try_once =
+            |call: u8| Op { keys: 1 << (call % 5), retry: RetryPolicy::NO_WAIT, ..acquire(plan, 0, 1000 * MS, MS) };
+        ops.extend((0..15).map(try_once));
+    });
+}
