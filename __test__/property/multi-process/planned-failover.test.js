@@ -44,6 +44,13 @@ async function lockThroughFailovers(t, options, failOver) {
 const isPrimary = async (server) => (await server.command('ROLE'))[0] === 'master'
 const isInSync = async (server) => (await server.command('INFO', 'replication')).includes('master_link_status:up')
 
+/** Whether a Sentinel has seen `server` act as a replica. It asks only every ten seconds. */
+async function hasSeenAsReplica(sentinel, server) {
+  const [fields] = await sentinel.command('SENTINEL', 'REPLICAS', GROUP)
+  const read = (name) => fields[fields.indexOf(name) + 1]
+  return Number(read('port')) === server.port && read('role-reported') === 'slave'
+}
+
 describe('planned failovers', SIDE_BY_SIDE, () => {
   test('no lock is lost, held twice or left blocked when SENTINEL FAILOVER runs under load', async (t) => {
     const { primary, replica, sentinels, hosts } = await startSentinels(t)
@@ -54,6 +61,9 @@ describe('planned failovers', SIDE_BY_SIDE, () => {
     await lockThroughFailovers(t, { nodes: { sentinels: hosts, group: GROUP } }, async () => {
       const [, next] = pair
       await waitFor(() => isInSync(next), LONG_DEADLINE)
+      // A Sentinel that has missed the last demotion would take the promoted server for the old primary, and demote it again.
+      for (const sentinel of sentinels) await waitFor(() => hasSeenAsReplica(sentinel, next), LONG_DEADLINE)
+
       await waitFor(() => sentinels[0].command('SENTINEL', 'FAILOVER', GROUP), LONG_DEADLINE)
       await waitFor(() => isPrimary(next), LONG_DEADLINE)
       pair.reverse()
