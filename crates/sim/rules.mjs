@@ -32,7 +32,7 @@ export const rules = {
     'The waiters of one process acquire a lock in order, and hand it over to each other for at most one time slice (`handoverLimit`).',
   errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
   busy_means_rival:
-    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault.',
+    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault. Unless an outage is known, a call for several keys that waits for another one also counts.',
   unavailable_means_fault:
     'Without faults, no call is told that the nodes are unavailable, except after a split vote or a very short wait.',
   loss_detected:

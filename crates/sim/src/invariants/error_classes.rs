@@ -76,7 +76,7 @@ impl Simulation {
             return true;
         }
 
-        if blocker == Some(&LocalBlocker::Waiter) && self.has_waited_for_other_key(call) {
+        if blocker == Some(&LocalBlocker::Waiter) && !call.was_outage_known && self.has_waited_for_other_key(call) {
             return true;
         }
 
