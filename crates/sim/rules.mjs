@@ -22,7 +22,8 @@ export const rules = {
     'Without faults, a valid lock can be transferred. The only receiver of a fresh ticket redeems it, also through a short stall or an orderly rollout.',
   job_runs:
     'Of several simultaneous calls of `tryWithLock`, one gets the lock and the others skip, even if the votes are split.',
-  bounded_wait: 'Each call acquires its lock or fails within its wait time, plus a few round timeouts.',
+  bounded_wait:
+    'Each call acquires its lock or fails within its wait time, plus a few round timeouts. A call that tries only once may also wait for the attempts queued before it.',
   one_answer: 'Each acquire, cancellation, extension and release gets exactly one answer.',
   renewals_stop:
     'A lock is not renewed beyond `maxHold`, nor for long after its event loop has been blocked for `stallLimit`.',
@@ -32,7 +33,7 @@ export const rules = {
     'The waiters of one process acquire a lock in order, and hand it over to each other for at most one time slice (`handoverLimit`).',
   errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
   busy_means_rival:
-    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault. Unless an outage is known, a call for several keys that waits for another one also counts.',
+    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault. Unless an outage is known, a call ahead of it that waits for a further key also counts.',
   unavailable_means_fault:
     'Without faults, no call is told that the nodes are unavailable, except after a split vote or a very short wait.',
   loss_detected:
