@@ -33,7 +33,7 @@ export const rules = {
     'The waiters of one process acquire a lock in order, and hand it over to each other for at most one time slice (`handoverLimit`).',
   errors_explained: 'A failed call reports the vote of each node, and its error agrees with those votes.',
   busy_means_rival:
-    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault. Unless an outage is known, a call ahead of it that waits for a further key also counts.',
+    'A call is told that its key is busy only if it has met a holder, a ticket, a leftover key, a queue, or an attempt of its own process that has met no fault. An earlier call of its process that waits for another, taken key also counts, unless an outage was known when the later call began.',
   unavailable_means_fault:
     'Without faults, no call is told that the nodes are unavailable, except after a split vote or a very short wait.',
   loss_detected:
