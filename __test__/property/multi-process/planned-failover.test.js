@@ -61,7 +61,8 @@ describe('planned failovers', SIDE_BY_SIDE, () => {
     await lockThroughFailovers(t, { nodes: { sentinels: hosts, group: GROUP } }, async () => {
       const [, next] = pair
       await waitFor(() => isInSync(next), LONG_DEADLINE)
-      // A Sentinel that has missed the last demotion would take the promoted server for the old primary, and demote it again.
+      // A Sentinel that has missed the last demotion believes that `next` has been a primary all along, so it would
+      // demote `next` again right after the promotion.
       for (const sentinel of sentinels) await waitFor(() => hasSeenAsReplica(sentinel, next), LONG_DEADLINE)
 
       await waitFor(() => sentinels[0].command('SENTINEL', 'FAILOVER', GROUP), LONG_DEADLINE)
