@@ -127,6 +127,13 @@ test("the flash sale's web page reports the true state of a running sale", async
     await waitForNews(/^99 shirts sold, to 99 people\. 1 order was cancelled\. The other 400 paid nothing\./)
   })
 
+  await t.test("the flash sale's switch sends nobody once the crowd has gone, even if the visitor buys", async () => {
+    await page.press('buy', { buyers: 1 })
+    await page.press('open', { isLocked: false })
+    await page.waitUntil(() => !page.seen.sale.isLocked, 'the new sale has begun')
+    assert.equal(page.seen.sale.buyers, 0)
+  })
+
   await t.test(
     "the flash sale's page shows the shirts of a restock only once they have arrived or are sold",
     async () => {
@@ -176,6 +183,13 @@ test("the flash sale's web page reports the true state of a running sale", async
       assert.match(news(page.seen).join(' '), /^Send 500 buyers/)
     },
   )
+
+  await t.test("the flash sale's switch sends the crowd again, even if it has only just been sent", async () => {
+    await page.press('buy', { buyers: 500 })
+    await page.press('open', { isLocked: false })
+    await page.waitUntil(() => !page.seen.sale.isLocked, 'the new sale has begun')
+    assert.equal(page.seen.sale.buyers, 500)
+  })
 
   await t.test("the flash sale's page shows that the shop oversells when locking is off", async () => {
     await page.press('open', { isLocked: false })

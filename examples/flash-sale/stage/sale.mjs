@@ -57,9 +57,9 @@ export class Sale {
 
   /** Starts a new sale with or without the lock, and sends the crowd again if it was still buying. */
   async restart({ isLocked }) {
-    const { hasCrowd, waiting } = this.now
+    const { leftInCrowd } = this.now
     await this.begin({ isLocked })
-    if (hasCrowd && waiting > 0) await this.sendCrowd()
+    if (leftInCrowd > 0) await this.sendCrowd()
   }
 
   /** Each sale has its own product, so that late orders from the previous sale cannot affect it. */
@@ -67,7 +67,7 @@ export class Sale {
     const product = `shirt-${++this.#number}${isLocked ? '' : '-unlocked'}`
     const deliver = (size) => this.#warehouse.post(`/${product}/${size}`, { first: -SHIRTS }, { 'fencing-token': '0' })
     await Promise.all(SIZES.map((size) => insist(() => deliver(size))))
-    const counts = { ofEach: SHIRTS, buyers: 0, sold: 0, waiting: 0 }
+    const counts = { ofEach: SHIRTS, buyers: 0, sold: 0, waiting: 0, leftInCrowd: 0 }
     const crowd = { hasCrowd: false, isRestocking: false, wasRestocked: false, sentAt: 0, boughtAt: 0, sent: 0 }
     this.now = { product, isLocked, ...counts, ...crowd, soldBy: new Map(), answers: new Map() }
   }
@@ -76,10 +76,13 @@ export class Sale {
   async sendCrowd() {
     if (this.now.hasCrowd) await this.begin(this.now)
     const sale = this.now
-    Object.assign(sale, { hasCrowd: true, buyers: sale.buyers + CROWD, sentAt: Date.now() })
+    Object.assign(sale, { hasCrowd: true, leftInCrowd: CROWD, buyers: sale.buyers + CROWD, sentAt: Date.now() })
     let coming = CROWD
     const serve = async () => {
-      while (coming-- > 0) await this.#buy(sale)
+      while (coming-- > 0) {
+        await this.#buy(sale)
+        sale.leftInCrowd--
+      }
     }
     for (let i = 0; i < SERVED; i++) serve().catch(this.#fail)
   }
