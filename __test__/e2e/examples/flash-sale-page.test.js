@@ -127,9 +127,18 @@ test("the flash sale's web page reports the true state of a running sale", async
     await waitForNews(/^99 shirts sold, to 99 people\. 1 order was cancelled\. The other 400 paid nothing\./)
   })
 
-  await t.test("the flash sale's switch sends nobody once the crowd has gone, even if the visitor buys", async () => {
-    await page.press('buy', { buyers: 1 })
-    await page.press('open', { isLocked: false })
+  await t.test("the flash sale's switch sends nobody once the crowd has gone, even if the visitor waits", async () => {
+    const changeShop = (state) =>
+      Promise.all([1, 2, 3].map((number) => page.press('change', { name: `Shop process ${number}`, state })))
+    await changeShop('frozen')
+    try {
+      await page.press('buy', { buyers: 1 })
+      await page.waitUntil(() => page.seen.sale.waiting === 1, 'the visitor waits')
+      await page.press('open', { isLocked: false })
+    } finally {
+      await changeShop('running')
+    }
+
     await page.waitUntil(() => !page.seen.sale.isLocked, 'the new sale has begun')
     assert.equal(page.seen.sale.buyers, 0)
   })
