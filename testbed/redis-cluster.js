@@ -44,13 +44,24 @@ async function startRedisCluster({ shards, hasReplicas = false }, options = {}) 
     await waitForSync(server)
   }
 
-  // Wait until every server knows all replicas, because a primary does not vote for a replica that it mistakes for
-  // another primary.
-  const isReady = async (server) =>
-    (await server.command('CLUSTER', 'INFO')).includes('cluster_state:ok') &&
-    ((await server.command('CLUSTER', 'NODES')).match(/slave/g) ?? []).length === replicas.length
-  for (const server of servers) await waitFor(() => isReady(server), { deadline: 60_000, every: 20 })
+  for (const server of servers) await waitFor(() => isReady(server, replicas.length), { deadline: 60_000, every: 20 })
   return new Cluster(servers)
+}
+
+/**
+ * Whether a server knows the whole cluster. Its state does not tell, because without `cluster-require-full-coverage`, that
+ * is `ok` before the server knows who has each slot. It must also know all replicas, because a primary does not vote for
+ * a replica that it mistakes for another primary.
+ */
+async function isReady(server, replicaCount) {
+  const info = await server.command('CLUSTER', 'INFO')
+  const knownReplicas = (await server.command('CLUSTER', 'NODES')).match(/slave/g) ?? []
+
+  return (
+    info.includes('cluster_state:ok') &&
+    info.includes(`cluster_slots_assigned:${SLOTS}`) &&
+    knownReplicas.length === replicaCount
+  )
 }
 
 async function startMember(options) {
