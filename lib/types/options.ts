@@ -209,6 +209,9 @@ export interface AcquireOptions {
    * How long to wait for the lock, in milliseconds, from 0 to 2^31 - 1, or `Infinity`. It replaces both the `wait` and
    * the `retryCount` of the instance. Once an outage has lasted this long, new calls fail at once.
    *
+   * For a request, choose it so that the wait and your work together end before the client or the load balancer gives
+   * up, or a busy key may not recover from a burst. See docs/guide/waiting.md#stay-below-the-clients-timeout.
+   *
    * The wait includes the time it takes to connect, but not the second in which freshly started servers grant no locks.
    * With `0`, the call makes a single attempt, for which it waits up to `connectTimeout` for the connections.
    *
