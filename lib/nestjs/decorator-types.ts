@@ -45,8 +45,9 @@ export interface WithLockDecoratorOptions extends Omit<WithLockOptions, 'signal'
  */
 export interface LeadershipHooks {
   /**
-   * Called when this process has become the leader. If the hook takes long, check `lock.signal` before you start any
-   * work.
+   * Called when this process has become the leader. The term can end while this hook is still starting your work, so
+   * check `lock.signal` after the start, and stop the work again if it has aborted. {@link LeaderElection} has an
+   * example.
    */
   onLeadershipAcquired(lock: Lock): unknown
 

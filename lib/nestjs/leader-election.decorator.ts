@@ -53,8 +53,12 @@ export interface LeaderElectionOptions {
  * export class OutboxRelay implements LeadershipHooks {
  *   constructor(private readonly consumer: OutboxConsumer) {}
  *
- *   onLeadershipAcquired() {
- *     return this.consumer.start()
+ *   async onLeadershipAcquired({ signal }: Lock) {
+ *     await this.consumer.start()
+ *
+ *     // If the term has ended meanwhile, stop() came too early.
+ *     // Call it again, so it must be safe to call twice.
+ *     if (signal.aborted) await this.consumer.stop()
  *   }
  *
  *   onLeadershipLost() {
