@@ -67,6 +67,13 @@ test('a reader that asks for the write lock gets a reentrant error, and so does 
   }
 })
 
+test('a semaphore that waits for itself looks like a busy one, with no reentrant mark and no warning', async (t) => {
+  const { orders, warnings } = await startApp(t)
+  const withPermit = (work: () => unknown) => orders.redlock.withLock('lock:api', ttl, work, { limit: 2, wait: 1500 })
+  const error = await failureOf(withPermit(() => withPermit(() => withPermit(assert.fail as () => void))))
+  assert.deepEqual([error.code, error.reentrant, warnings()], ['ERR_LOCK_CONTENDED', undefined, []])
+})
+
 test('a locked method may start another method with the same key without awaiting it, and that method runs afterwards', async (t) => {
   const { orders } = await startApp(t)
   const [later] = (await orders.pay(() => [orders.archive()])) as Promise<string>[]

@@ -8,6 +8,29 @@ function assertRate(starts, limit, windowMs) {
   for (const [i, start] of starts.entries()) assert.ok(start >= Math.floor(i / limit) * windowMs * 0.9, `${starts}`)
 }
 
+/** Sends a burst of orders through a new PartnerService in virtual time, and resolves with how many have succeeded. */
+async function countSuccesses({ PartnerService, TestRedlock }, burst, order) {
+  const redlock = new TestRedlock()
+  const partner = new PartnerService(redlock)
+  const outcomes = Promise.allSettled(Array.from({ length: burst }, () => order(partner)))
+
+  await redlock.advance(60_000)
+  return (await outcomes).filter(({ status }) => status === 'fulfilled').length
+}
+
+async function assertNestingFailsInBurst(classes) {
+  const fetchToken = (partner) => partner.call(async () => 'token')
+  const nested = (partner) => partner.call(() => fetchToken(partner))
+  const inSequence = async (partner) => {
+    const token = await fetchToken(partner)
+    return partner.call(async () => token)
+  }
+
+  assert.equal(await countSuccesses(classes, 4, nested), 4, 'nested calls work while a permit is free')
+  assert.ok((await countSuccesses(classes, 10, nested)) <= 5, 'nested calls block each other in a burst')
+  assert.equal(await countSuccesses(classes, 10, inSequence), 10, 'calls in sequence all succeed in a burst')
+}
+
 export default {
   'accounts.mjs': async ({ withAccount }) => {
     const inUse = []
@@ -27,7 +50,7 @@ export default {
     assertRate(starts, 5, 1000)
   },
 
-  'partner.service.ts': async ({ PartnerService }, { startApp }) => {
+  'partner.service.ts': async ({ PartnerService }, { startApp, require }) => {
     const partner = (await startApp({ providers: [PartnerService] })).get(PartnerService)
     const began = performance.now()
     const starts = []
@@ -43,5 +66,7 @@ export default {
       }),
     )
     assertRate(starts, 20, 1500)
+
+    await assertNestingFailsInBurst({ PartnerService, TestRedlock: require('quorlock/testing').TestRedlock })
   },
 }
