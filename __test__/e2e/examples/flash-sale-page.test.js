@@ -193,6 +193,25 @@ test("the flash sale's web page reports the true state of a running sale", async
     },
   )
 
+  await t.test(
+    "the flash sale's page tells the visitor who waits for lock servers why, until the turn comes",
+    async () => {
+      const change = (letter, state) => page.press('change', { name: `Lock server ${letter}`, state })
+      await page.press('open', { isLocked: true })
+      await Promise.all([change('A', 'killed'), change('B', 'killed')])
+      await page.press('buy', { buyers: 1 })
+      await waitForNews(/^Too few lock servers are running/)
+
+      // The quarantine passes by itself, so this records what the page says instead of polling for it.
+      const recording = page.record(news)
+      await change('A', 'running')
+      await waitForNews(/^You have a shirt/)
+      assert.match(recording.join('\n'), /^Lock server A has to wait after its restart/m)
+
+      await change('B', 'running')
+    },
+  )
+
   await t.test("the flash sale's switch sends the crowd again, even if it has only just been sent", async () => {
     await page.press('buy', { buyers: 500 })
     await page.press('open', { isLocked: false })
@@ -225,19 +244,22 @@ test("the flash sale's web page reports the true state of a running sale", async
   })
 })
 
-/** The state of a healthy sale that is under way, in which the named machines have just been frozen. */
-function createState({ frozen = [], holders = [], ...sale }) {
+/** The state of a healthy sale that is under way, in which the named machines have just been frozen or restarted. */
+function createState({ frozen = [], restarted = [], holders = [], ...sale }) {
   const kinds = { A: 'server', B: 'server', C: 'server', P: 'process', Q: 'process', W: 'warehouse' }
   const since = Date.now()
   const counts = { ofEach: 20, shirts: 100, sold: 10, people: 10, left: 90, waiting: 490, refusedWithOrder: 0 }
   return {
     sale: { isLocked: true, hasCrowd: true, sentAt: 0, boughtAt: Infinity, ...counts, ...sale },
     machines: Object.entries(kinds).map(([name, kind]) => {
-      return { name, kind, since, state: frozen.includes(name) ? 'frozen' : 'running' }
+      const state = frozen.includes(name) ? 'frozen' : 'running'
+      return { name, kind, since, state, isQuarantined: restarted.includes(name) }
     }),
     locks: [{ holders }],
   }
 }
+
+const VISITOR = { hasCrowd: false, waiting: 1 }
 
 for (const [situation, state, expected] of [
   ['all is well', {}, /^The shop processes take turns/],
@@ -245,6 +267,12 @@ for (const [situation, state, expected] of [
   ['nobody has bought since a fault', { frozen: ['A'], boughtAt: 0, sentAt: Infinity }, /^A was frozen\. $/],
   ['nobody has bought for a while', { boughtAt: 0 }, /^The sale pauses/],
   ['two lock servers are frozen', { frozen: ['A', 'B'] }, /^Too few lock servers/],
+  ['a restarted lock server is needed', { frozen: ['B'], restarted: ['A'] }, /^A has to wait .* forgotten locks/],
+  ['a restarted lock server is not needed', { restarted: ['A'] }, /^The shop processes take turns/],
+  ['restarted lock servers give turns already', { restarted: ['A', 'B', 'C'], holders: ['P'] }, /^The shop processes/],
+  ['only the visitor waits for lock servers', { ...VISITOR, frozen: ['A', 'B'] }, /^Too few lock servers/],
+  ['only the visitor waits for a process', { ...VISITOR, frozen: ['P', 'Q'] }, /^No shop process is running/],
+  ['nobody waits for lock servers', { ...VISITOR, waiting: 0, frozen: ['A', 'B'] }, /^Send 500 buyers/],
   ['all processes are frozen', { frozen: ['P', 'Q'] }, /^No shop process is running/],
   ['a holder is frozen', { frozen: ['P'], holders: ['P'] }, /^A shop process stopped during its turn/],
   ['the stock is sold', { sold: 100, people: 100, left: 0 }, /^All shirts are sold/],

@@ -34,6 +34,7 @@ class Page {
   #url
   #deadlineMs
   #expectedFailures = []
+  #recorders = []
   #leave = new AbortController()
   /** Resolves when the page is closed, and rejects with its first unexpected error. */
   #following
@@ -48,7 +49,7 @@ class Page {
   async #follow(child) {
     try {
       for await (const { name, data } of readEvents(this.#url, this.#leave.signal)) {
-        if (name === 'state') this.seen = data
+        if (name === 'state') this.#show(data)
         else if (this.#expectedFailures.some((pattern) => pattern.test(data))) this.failure = data
         else throw new Error(data)
       }
@@ -58,6 +59,18 @@ class Page {
       this.#leave.abort()
       throw new Error(`the page has failed: ${error.message}\n\nIts program has printed:\n${child.stderr}`)
     }
+  }
+
+  #show(state) {
+    this.seen = state
+    for (const record of this.#recorders) record(state)
+  }
+
+  /** Returns an array, to which the page adds what `describe` returns for each state that it receives from now on. */
+  record(describe) {
+    const descriptions = []
+    this.#recorders.push((state) => descriptions.push(describe(state)))
+    return descriptions
   }
 
   /** Allows an error that the test is about to provoke. It stays allowed, because a page keeps showing its last error. */

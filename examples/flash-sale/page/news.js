@@ -36,6 +36,33 @@ export function findFault(sale) {
   return undefined
 }
 
+/** Returns a sentence and a hint if a shop process or the lock servers hold up those who wait. */
+function findObstacle({ sale, machines, locks }) {
+  if (!machines.some((machine) => machine.kind === 'process' && isUp(machine))) {
+    return ['No shop process is running.', 'The buyers wait until one runs again.']
+  }
+
+  const servers = machines.filter((machine) => machine.kind === 'server' && isUp(machine))
+  if (sale.isLocked && servers.length < QUORUM) {
+    return ['Too few lock servers are running.', 'Nobody gets a turn without two of them.']
+  }
+
+  const holders = locks.flatMap((lock) => lock.holders)
+  if (holders.some((name) => !machines.some((machine) => machine.name === name && isUp(machine)))) {
+    return ['A shop process stopped during its turn.', 'Its locks end by themselves within 5 seconds.']
+  }
+
+  // If all servers have restarted, they give turns before their quarantine ends, so this also looks for a holder.
+  const restarted = servers.filter(({ isQuarantined }) => isQuarantined)
+  if (sale.isLocked && servers.length - restarted.length < QUORUM && holders.length === 0) {
+    return [
+      `${restarted[0].name} has to wait after its restart.`,
+      'It may have forgotten locks, which get up to 10 seconds to run out.',
+    ]
+  }
+  return undefined
+}
+
 /** Returns a sentence and a hint that describe the current state of the sale. */
 export function news({ sale, machines, locks }) {
   const { isLocked, hasCrowd, isRestocking, sold, refused, waiting, left, stock, yours, sentAt, boughtAt } = sale
@@ -45,6 +72,8 @@ export function news({ sale, machines, locks }) {
   if (!machines.some((machine) => machine.kind === 'warehouse' && isUp(machine))) {
     return ['The warehouse is not running.', 'No shirt is booked or counted until it runs again.']
   }
+  const obstacle = waiting > 0 && findObstacle({ sale, machines, locks })
+  if (obstacle) return obstacle
   if (!hasCrowd) {
     if (yours) return [`You have a shirt in ${yours.size}.`, 'Now send 500 buyers.']
     return ['Send 500 buyers.', isLocked ? 'Then break something.' : 'See what happens when nobody takes turns.']
@@ -56,16 +85,6 @@ export function news({ sale, machines, locks }) {
     const returned = sale.cancelled > 0 ? `${count(sale.cancelled, 'order was', 'orders were')} cancelled. ` : ''
     const next = isLocked ? 'Now try it without the lock.' : 'That was luck.'
     return [`${left === 0 ? 'Exactly ' : ''}${sold} shirts sold, to ${sold} people.`, `${returned}${others} ${next}`]
-  }
-  if (!machines.some((machine) => machine.kind === 'process' && isUp(machine))) {
-    return ['No shop process is running.', 'The buyers wait until one runs again.']
-  }
-  if (isLocked && machines.filter((machine) => machine.kind === 'server' && isUp(machine)).length < QUORUM) {
-    return ['Too few lock servers are running.', 'Nobody gets a turn until two of them run again.']
-  }
-  const holders = locks.flatMap((lock) => lock.holders)
-  if (holders.some((name) => !machines.some((machine) => machine.name === name && isUp(machine)))) {
-    return ['A shop process stopped during its turn.', 'Its locks end by themselves within 5 seconds.']
   }
   if (isRestocking) return ['New shirts are coming.', 'The delivery takes its turn, like the buyers.']
   if (isLocked && left === 0) return ['All shirts are sold.', 'The other buyers hear it now.']

@@ -44,7 +44,8 @@ export class Sale {
     sale.#machines = machines
     sale.#client = service.client
     sale.#warehouse = new Client(service.warehouse)
-    sale.#redlock = new Redlock({ nodes: service.env.QUORLOCK_NODES.split(','), maxTtl: 5000 })
+    // With the shop's `maxTtl` and `fencing`, this quarantines a restarted lock server for as long as the shop does.
+    sale.#redlock = new Redlock({ nodes: service.env.QUORLOCK_NODES.split(','), maxTtl: 5000, fencing: true })
     await sale.begin({ isLocked: true })
     return sale
   }
@@ -163,6 +164,7 @@ export class Sale {
     const left = shirts.filter((count) => count === 0).length
     // The warehouse and the orders only have to agree while no booking is under way.
     const isSettled = waiting === 0 && !shown.isRestocking && !rows.some(isUnderWay)
+    const quarantined = this.#redlock.stats().nodes.filter(({ state }) => state === 'quarantined')
     return {
       sale: {
         ...shown,
@@ -179,6 +181,7 @@ export class Sale {
         ...machine,
         sold: soldBy.get(target.url) ?? 0,
         isBusy: this.#locks.some(({ holders }) => holders.includes(machine.name)),
+        isQuarantined: quarantined.some(({ name }) => target.url.endsWith(name)),
       })),
       locks: this.#locks,
     }
