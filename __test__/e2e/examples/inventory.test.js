@@ -159,6 +159,18 @@ test('buyers who wait for a lock in the inventory example leave the database poo
   })
 })
 
+test('the inventory example answers 400 to a malformed id without asking for its lock, and 404 to an unknown one', async () => {
+  const [{ order }] = instances
+  // This id would be a valid key. It is taken, so a request that asked for its lock would not get a 400.
+  await cluster.all('SET', 'lock:product:two words', 'taken')
+
+  for (const id of ['x'.repeat(600), 'quorlock:book', 'book\0', 'two words']) {
+    const { status } = await withTimeout(120_000, order(encodeURIComponent(id)), 'the order')
+    assert.equal(status, 400, id)
+  }
+  assert.equal((await order('x'.repeat(64))).status, 404)
+})
+
 // The remaining tests kill nodes, so they come last.
 
 test('two instances of the inventory example sell exactly the stock and keep using Redis when one node is killed', async () => {

@@ -1,4 +1,4 @@
-import { GoneException, Injectable, Logger, NotFoundException, OnModuleInit } from '@nestjs/common'
+import { BadRequestException, GoneException, Injectable, Logger, NotFoundException, OnModuleInit } from '@nestjs/common'
 import { RedlockService } from 'quorlock/nestjs'
 import { DataSource } from 'typeorm'
 import { Order } from './order.entity.js'
@@ -6,6 +6,8 @@ import { Product } from './product.entity.js'
 
 /** If a process dies while it holds a lock, the next buyer waits for at most this long. */
 const LOCK_TTL_MS = 5000
+
+const PRODUCT_ID = /^[\w-]{1,64}$/
 
 @Injectable()
 export class InventoryService implements OnModuleInit {
@@ -26,7 +28,12 @@ export class InventoryService implements OnModuleInit {
     return this.dataSource.manager.find(Product, { order: { id: 'ASC' } })
   }
 
-  placeOrder(productId: string): Promise<Order> {
+  async placeOrder(productId: string): Promise<Order> {
+    // The id comes from the client, and not every text can be part of a lock's key.
+    if (!PRODUCT_ID.test(productId)) {
+      throw new BadRequestException('a product id has 1 to 64 characters from A-Z, a-z, 0-9, "_" and "-"')
+    }
+
     // The first layer: buyers wait here, before the transaction begins, so they occupy no database connection.
     return this.redlock.withLock(`lock:product:${productId}`, LOCK_TTL_MS, () =>
       this.dataSource.transaction(async (manager) => {
