@@ -41,6 +41,10 @@ export interface LeaderElectionOptions {
  * before its first `onModuleDestroy` hook runs. To step down earlier, finish the current work and then call
  * `lock.release()`.
  *
+ * The term can end while your work is still starting, so the example may call `stop()` twice. Each call must close
+ * whatever is open by then, so do not skip the second one with a flag. If your `start()` connects and then does not
+ * return until it is stopped, check the signal between those two steps too.
+ *
  * If a hook fails, the module logs the error, ends the term, and campaigns again a second later. The application does
  * not start if the provider is not a singleton, or lacks `onLeadershipAcquired`. While {@link WithLock.enabled} is
  * false, or without {@link RedlockModule}, there is no election, and the hooks are not called.
@@ -57,7 +61,6 @@ export interface LeaderElectionOptions {
  *     await this.consumer.start()
  *
  *     // If the term has ended meanwhile, stop() came too early.
- *     // Call it again, so it must be safe to call twice.
  *     if (signal.aborted) await this.consumer.stop()
  *   }
  *
