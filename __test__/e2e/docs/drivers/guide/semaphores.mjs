@@ -8,14 +8,20 @@ function assertRate(starts, limit, windowMs) {
   for (const [i, start] of starts.entries()) assert.ok(start >= Math.floor(i / limit) * windowMs * 0.9, `${starts}`)
 }
 
-/** Sends a burst of orders through a new PartnerService in virtual time, and resolves with how many have succeeded. */
-async function countSuccesses({ PartnerService, TestRedlock }, burst, order) {
+/** In virtual time, sends a burst of orders, and then one a second for a minute. Resolves with how many have failed. */
+async function countFailures({ PartnerService, TestRedlock }, burst, order) {
   const redlock = new TestRedlock()
   const partner = new PartnerService(redlock)
-  const outcomes = Promise.allSettled(Array.from({ length: burst }, () => order(partner)))
+  const send = () => order(partner).catch((error) => error)
 
+  const outcomes = Array.from({ length: burst }, send)
+  for (let second = 0; second < 60; second += 1) {
+    await redlock.advance(1000)
+    outcomes.push(send())
+  }
   await redlock.advance(60_000)
-  return (await outcomes).filter(({ status }) => status === 'fulfilled').length
+
+  return (await Promise.all(outcomes)).filter((outcome) => outcome instanceof Error).length
 }
 
 async function assertNestingFailsInBurst(classes) {
@@ -26,9 +32,9 @@ async function assertNestingFailsInBurst(classes) {
     return partner.call(async () => token)
   }
 
-  assert.equal(await countSuccesses(classes, 4, nested), 4, 'nested calls work while a permit is free')
-  assert.ok((await countSuccesses(classes, 10, nested)) <= 5, 'nested calls block each other in a burst')
-  assert.equal(await countSuccesses(classes, 10, inSequence), 10, 'calls in sequence all succeed in a burst')
+  assert.equal(await countFailures(classes, 4, nested), 0, 'nested calls work while a permit is free')
+  assert.ok((await countFailures(classes, 10, nested)) > 60, 'nested calls stay blocked long after a burst')
+  assert.equal(await countFailures(classes, 10, inSequence), 0, 'calls in sequence all succeed')
 }
 
 export default {
