@@ -269,7 +269,7 @@ for (const [situation, state, expected] of [
   ['two lock servers are frozen', { frozen: ['A', 'B'] }, /^Too few lock servers/],
   ['a restarted lock server is needed', { frozen: ['B'], restarted: ['A'] }, /^A has to wait .* forgotten locks/],
   ['a restarted lock server is not needed', { restarted: ['A'] }, /^The shop processes take turns/],
-  ['restarted lock servers give turns already', { restarted: ['A', 'B', 'C'], holders: ['P'] }, /^The shop processes/],
+  ['a turn outlasts the restart of two lock servers', { restarted: ['A', 'B'], holders: ['P'] }, /^The shop processes/],
   ['only the visitor waits for lock servers', { ...VISITOR, frozen: ['A', 'B'] }, /^Too few lock servers/],
   ['only the visitor waits for a process', { ...VISITOR, frozen: ['P', 'Q'] }, /^No shop process is running/],
   ['nobody waits for lock servers', { ...VISITOR, waiting: 0, frozen: ['A', 'B'] }, /^Send 500 buyers/],

@@ -52,7 +52,7 @@ function findObstacle({ sale, machines, locks }) {
     return ['A shop process stopped during its turn.', 'Its locks end by themselves within 5 seconds.']
   }
 
-  // If all servers have restarted, they give turns before their quarantine ends, so this also looks for a holder.
+  // As long as somebody has a turn, the sale is still going on.
   const restarted = servers.filter(({ isQuarantined }) => isQuarantined)
   if (sale.isLocked && servers.length - restarted.length < QUORUM && holders.length === 0) {
     return [
