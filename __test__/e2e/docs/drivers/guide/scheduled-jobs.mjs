@@ -33,18 +33,25 @@ export default {
   'src/import.service.ts': async (_sample, { startChild }) => {
     const driver = new URL('../../fixtures/signalled-job.mjs', import.meta.url)
 
-    // The child prints the outcome of a tick, and its shutdown hook whether the job still held its lock.
-    for (const [moment, signal, stdout] of [
-      ['between two runs', 'SIGTERM', 'held: 0\n'],
-      ['while the tick is claimed', 'SIGTERM', 'acquired\nheld: 0\n'],
-      ['during a run', 'SIGTERM', 'acquired\nheld: 0\n'],
-      ['during a run', 'SIGINT', 'acquired\nheld: 0\n'],
-      ['without shutdown hooks', 'SIGTERM', ''],
+    // The child prints the outcome of a tick, `success` if the job reaches its last step, and in its shutdown hook
+    // whether the job still held its lock.
+    for (const [moment, signal, stdout, isErrorLogged] of [
+      ['between two runs', 'SIGTERM', 'held: 0\n', false],
+      ['while the tick is claimed', 'SIGTERM', 'acquired\nheld: 0\n', true],
+      ['during a run', 'SIGTERM', 'acquired\nheld: 0\n', true],
+      ['during a run', 'SIGINT', 'acquired\nheld: 0\n', true],
+      ['after a whole run', 'SIGTERM', 'acquired\nsuccess\nheld: 0\n', false],
+      ['during a call by hand', 'SIGTERM', 'rejected\nheld: 0\n', false],
+      ['without shutdown hooks', 'SIGTERM', '', false],
     ]) {
       const what = `${signal} ${moment}`
       const child = startChild(driver, moment, { QUORLOCK_TEST_SIGNAL: signal })
       const end = await withTimeout(60_000, child.ended, what)
-      assert.deepEqual([end.signal, end.stdout], [signal, stdout], `${what}: ${JSON.stringify(end)}`)
+      assert.deepEqual(
+        [end.signal, end.stdout, /\[Scheduler\].*Stopped for a shutdown/.test(end.stderr)],
+        [signal, stdout, isErrorLogged],
+        `${what}: ${JSON.stringify(end)}`,
+      )
     }
   },
 
