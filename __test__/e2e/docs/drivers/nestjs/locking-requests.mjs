@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { get } from 'node:http'
 import { createRequire } from 'node:module'
+import { mock } from 'node:test'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
@@ -161,13 +163,28 @@ export default {
     const { Controller, Post, UseInterceptors } = tools.require('@nestjs/common')
     class Carts {
       add() {
-        return redlock.isLocked('lock:cart:7')
+        return redlock.heldLocks().map(({ key }) => key)
       }
     }
-    Post(':id')(Carts.prototype, 'add', Object.getOwnPropertyDescriptor(Carts.prototype, 'add'))
+    Post([':id', 'renamed/:cartId'])(Carts.prototype, 'add', Object.getOwnPropertyDescriptor(Carts.prototype, 'add'))
     UseInterceptors(LockCart)(Carts)
     Controller('carts')(Carts)
     const { redlock, request } = await serve({ controllers: [Carts] }, tools)
-    assert.equal(await readAfterWait(redlock, 'lock:cart:7', () => request('carts/07')), 'true')
+
+    // The request waits for other code that locks the same cart, also if the id is too large for a `number`.
+    for (const [text, key] of [
+      ['7', 'lock:cart:7'],
+      ['07', 'lock:cart:7'],
+      ['9007199254740993', 'lock:cart:9007199254740993'],
+    ]) {
+      assert.deepEqual(JSON.parse(await readAfterWait(redlock, key, () => request(`carts/${text}`))), [key])
+    }
+
+    // A handler could read each of these as another cart than the key names.
+    const withLock = mock.method(redlock, 'withLock').mock
+    for (const path of [randomUUID(), 'renamed/7', '7abc', '7.5', '1e1', '0x7', '%20']) {
+      assert.equal((await request(`carts/${path}`)).status, 400, path)
+    }
+    assert.equal(withLock.callCount(), 0, 'a refused request takes no lock')
   },
 }
