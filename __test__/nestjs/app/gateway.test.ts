@@ -1,87 +1,254 @@
-// A gateway that acquires a lock in one handler and releases it in another, as docs/guide/locks.md describes.
+// The gateway of docs/guide/locks.md, which holds a device's lock for as long as its socket is connected. The sockets are
+// real. The locks are in virtual time, except in the last test.
 
 import { strict as assert } from 'node:assert'
 import { type TestContext, test } from 'node:test'
-import { Inject } from '@nestjs/common'
-import { NestFactory } from '@nestjs/core'
+import { Inject, type Provider } from '@nestjs/common'
 import { IoAdapter } from '@nestjs/platform-socket.io'
-import { WebSocketGateway } from '@nestjs/websockets'
-import type { Lock } from 'quorlock'
+import { Test } from '@nestjs/testing'
+import { SubscribeMessage, WebSocketGateway, WebSocketServer } from '@nestjs/websockets'
+import { FallbackLock, type Lock, type Redlock } from 'quorlock'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
-import { io } from 'socket.io-client'
-import { memory, moduleOf, waitFor } from './support.js'
+import { TestRedlock } from 'quorlock/testing'
+import type { Namespace } from 'socket.io'
+import { Manager, type Socket } from 'socket.io-client'
+import { DeviceGateway } from './device.gateway.js'
+import { memory, PATIENT, Recorder, servers, waitFor, withTimeout } from './support.js'
 
 const KEY = 'lock:device:7'
+const DEFAULT_WAIT_MS = 25_000
+const DEFAULT_MAX_HOLD_MS = 600_000
 
-interface Socket {
-  data: { left: AbortController; lock?: Lock }
-}
+@WebSocketGateway({ namespace: 'chat' })
+class ChatGateway {
+  @WebSocketServer() namespace!: Namespace
 
-@WebSocketGateway()
-class DeviceGateway {
-  @Inject(RedlockService) redlock!: RedlockService
-  passesSignal = true
-  events: string[] = []
-
-  async handleConnection({ data }: Socket) {
-    data.left = new AbortController()
-    const signal = this.passesSignal ? data.left.signal : undefined
-
-    try {
-      data.lock = await this.redlock.acquire(KEY, 30_000, { renew: true, wait: Infinity, signal })
-      this.events.push('acquired')
-    } catch (error) {
-      this.events.push((error as Error).name)
-    }
-  }
-
-  async handleDisconnect({ data }: Socket) {
-    data.left.abort()
-    await data.lock?.release()
-    this.events.push('left')
+  @SubscribeMessage('echo')
+  echo(_socket: unknown, text: string) {
+    return text
   }
 }
 
-/** One socket holds the lock, and a second one waits. The waiter disconnects, and then the holder. */
-async function leaveDuringWait(t: TestContext, { passesSignal }: { passesSignal: boolean }) {
-  const imports = [RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 0 })]
-  const app = await NestFactory.create(moduleOf({ imports, providers: [DeviceGateway] }), { logger: false })
-  t.after(() => app.close())
+/** Starts an instance whose locks come from this object, or from the nodes at these URLs. */
+async function startInstance(
+  t: TestContext,
+  locks: Redlock | FallbackLock | string[],
+  gateway: Provider = DeviceGateway,
+) {
+  const nodes = Array.isArray(locks) ? locks : memory()
+  const builder = Test.createTestingModule({
+    imports: [RedlockModule.forRoot({ nodes, ...PATIENT })],
+    providers: [gateway, ChatGateway],
+  })
+  if (!Array.isArray(locks)) builder.overrideProvider(RedlockService).useValue(locks)
+
+  const logger = new Recorder()
+  const app = (await builder.compile()).createNestApplication({ logger })
   app.useWebSocketAdapter(new IoAdapter(app))
   await app.listen(0, '127.0.0.1')
-
   const url = await app.getUrl()
-  const gateway = Object.assign(app.get(DeviceGateway), { passesSignal })
-  const { redlock, events } = gateway
-  const connect = () => {
-    const socket = io(url, { transports: ['websocket'], forceNew: true })
-    t.after(() => socket.close())
+
+  const sockets: Socket[] = []
+  t.after(async () => {
+    for (const socket of sockets) socket.close()
+    if (locks instanceof TestRedlock) await locks.reset()
+    await app.close()
+  })
+
+  /** Opens a connection, unless it is given one to share. */
+  function connect(namespace = '/', manager = new Manager(url, { transports: ['websocket'], reconnectionDelay: 10 })) {
+    const socket = manager.socket(namespace, { auth: { deviceId: 7 } })
+    sockets.push(socket)
     return socket
   }
 
-  const holder = connect()
-  await waitFor(() => events.includes('acquired'))
-  const waiter = connect()
-  await waitFor(() => redlock.stats().waiting === 1)
-
-  waiter.close()
-  await waitFor(() => events.includes('left'))
-  holder.close()
-  await waitFor(() => events.length === 4)
-
-  return { events: events.sort(), isLocked: await redlock.isLocked(KEY) }
+  const warnings = () => logger.lines.filter((line) => line.startsWith('warn [DeviceGateway]'))
+  const hasSaved = (reading: number) => logger.lines.includes(`log [DeviceGateway] Saved ${reading}`)
+  return { app, connect, warnings, hasSaved }
 }
 
-test('a socket that disconnects while its gateway waits in acquire() gets the lock afterwards, and keeps it', async (t) => {
-  assert.deepEqual(await leaveDuringWait(t, { passesSignal: false }), {
-    events: ['acquired', 'acquired', 'left', 'left'],
-    isLocked: true,
+/** Sends a reading once, and resolves with whether the gateway has acknowledged it. */
+function isHeard(socket: Socket, reading = 21) {
+  const answer = new Promise<boolean>((resolve) => {
+    socket.once('exception', () => resolve(false))
+    socket.emitWithAck('reading', reading).then(
+      (reply) => resolve(reply === 'saved'),
+      () => resolve(false),
+    )
   })
+  return withTimeout(60_000, answer)
+}
+
+/** Does `action`, and resolves once the gateway has closed the connection and the client has come back by itself. */
+async function expectReconnection(socket: Socket, action: () => unknown) {
+  await waitFor(() => socket.connected)
+  const { id } = socket
+  await action()
+  await waitFor(() => socket.connected && socket.id !== id, { deadline: 60_000, what: 'the client has reconnected' })
+}
+
+/** Resolves once the server has received everything that was sent over the connection of this chat socket. */
+const roundTrip = async (chat: Socket) => assert.equal(await chat.timeout(20_000).emitWithAck('echo', 'hi'), 'hi')
+
+test('a message that is sent on connecting waits for the lock, and is heard', async (t) => {
+  const redlock = new TestRedlock()
+  const { connect } = await startInstance(t, redlock)
+  const previous = await redlock.acquire(KEY, 5000)
+
+  const socket = connect()
+  const heard = isHeard(socket)
+  await waitFor(() => socket.connected)
+  await roundTrip(connect('/chat', socket.io))
+  await previous.release()
+
+  assert.equal(await heard, true)
 })
 
-test('a socket that disconnects during the wait leaves the key free if handleDisconnect aborts the signal of acquire()', async (t) => {
-  assert.deepEqual(await leaveDuringWait(t, { passesSignal: true }), {
-    events: ['AbortError', 'acquired', 'left', 'left'],
-    isLocked: false,
+test('of two sockets of one device on two instances, the second is only heard once the first has left', async (t) => {
+  const redlock = new TestRedlock()
+  const otherRedlock = new TestRedlock({ with: redlock })
+  const first = (await startInstance(t, redlock)).connect()
+  assert.equal(await isHeard(first), true)
+
+  const { connect, warnings, hasSaved } = await startInstance(t, otherRedlock)
+  const second = connect()
+  const chat = connect('/chat', second.io)
+  for (let waits = 1; waits <= 2; waits += 1) {
+    await waitFor(() => second.connected && chat.connected)
+    const heard = isHeard(second, waits)
+    await roundTrip(chat)
+    await expectReconnection(second, () => redlock.advance(DEFAULT_WAIT_MS))
+
+    assert.deepEqual([await isHeard(first), await heard, hasSaved(waits)], [true, false, false])
+    assert.equal(warnings().length, waits)
+  }
+  assert.match(warnings().join(), /Closing a connection: LockContendedError/)
+
+  // To the gateway, an old socket that finally times out is no different.
+  first.close()
+  assert.deepEqual([await isHeard(second, 3), hasSaved(3)], [true, true])
+})
+
+test('a socket that is older than the default maxHold is still heard, over the same connection', async (t) => {
+  const redlock = new TestRedlock()
+  const socket = (await startInstance(t, redlock)).connect()
+  assert.equal(await isHeard(socket), true)
+  const { id } = socket
+
+  await redlock.advance(2 * DEFAULT_MAX_HOLD_MS)
+  assert.deepEqual([await isHeard(socket), socket.id], [true, id])
+})
+
+test('a socket that has lost its lock is not heard, even before its connection has closed', async (t) => {
+  const redlock = new TestRedlock()
+  const { app, connect } = await startInstance(t, redlock)
+  assert.equal(await isHeard(connect()), true)
+  const [socket] = app.get(ChatGateway).namespace.server.of('/').sockets.values()
+
+  await redlock.loseLock(KEY)
+  await assert.rejects(app.get(DeviceGateway).saveReading(socket, 21), /Please send that again/)
+})
+
+test('a client reconnects and is heard if its lock is lost before the gateway gets it', async (t) => {
+  const redlock = new TestRedlock()
+  const lost = await redlock.acquire(KEY, 5000)
+  await redlock.loseLock(KEY)
+  const acquire = t.mock.method(redlock, 'acquire').mock
+  acquire.mockImplementationOnce(async () => lost)
+
+  const socket = (await startInstance(t, redlock)).connect()
+  await waitFor(() => acquire.callCount() === 2 && socket.connected, { what: 'the client has reconnected' })
+  assert.equal(await isHeard(socket), true)
+})
+
+for (const state of ['holds the lock', 'waits for the lock']) {
+  test(`a socket that leaves while it ${state} frees the key, and other namespaces keep their connection`, async (t) => {
+    const redlock = new TestRedlock()
+    const { connect, warnings } = await startInstance(t, redlock)
+    const previous = state === 'waits for the lock' ? await redlock.acquire(KEY, 5000) : undefined
+    const socket = connect()
+    const chat = connect('/chat', socket.io)
+    await roundTrip(chat)
+    const { id } = chat
+    await (previous ? waitFor(() => redlock.stats().waiting === 1) : isHeard(socket))
+
+    socket.close()
+    await waitFor(() => redlock.stats().waiting === 0, { what: 'the wait has been cancelled' })
+    await previous?.release()
+    await waitFor(async () => !(await redlock.isLocked(KEY)))
+
+    await roundTrip(chat)
+    assert.deepEqual([chat.id, warnings()], [id, []])
   })
+}
+
+test('other namespaces reconnect together with a socket that has lost its lock', async (t) => {
+  const redlock = new TestRedlock()
+  const { connect } = await startInstance(t, redlock)
+  const socket = connect()
+  const chat = connect('/chat', socket.io)
+  assert.equal(await isHeard(socket), true)
+
+  await expectReconnection(chat, () => redlock.loseLock(KEY))
+  await roundTrip(chat)
+  assert.equal(await isHeard(socket), true)
+})
+
+test('with a fallback, two sockets of one device are still heard long after an outage', async (t) => {
+  const redlock = new TestRedlock()
+  const { connect } = await startInstance(t, new FallbackLock(new TestRedlock({ with: redlock }), 'local'))
+  await redlock.failNodes(3)
+  const first = connect()
+  await waitFor(() => first.connected)
+  await redlock.advance(10_000)
+
+  await redlock.failNodes(0)
+  await redlock.advance(2 * DEFAULT_MAX_HOLD_MS)
+  const second = (await startInstance(t, redlock)).connect()
+  assert.deepEqual([await isHeard(first), await isHeard(second)], [true, true])
+  first.close()
+})
+
+/** What the sample is not: a gateway that neither cancels a pending `acquire` nor awaits it. */
+@WebSocketGateway()
+class NaiveGateway {
+  @Inject(RedlockService) redlock!: RedlockService
+  hasSeenDisconnect = false
+
+  async handleConnection({ data }: { data: { lock?: Lock } }) {
+    data.lock = await this.redlock.acquire(KEY, 5000, { renew: true })
+  }
+
+  async handleDisconnect({ data }: { data: { lock?: Lock } }) {
+    await data.lock?.release()
+    this.hasSeenDisconnect = true
+  }
+}
+
+test('without the signal, a socket that disconnects during the wait gets the lock afterwards, and keeps it', async (t) => {
+  const redlock = new TestRedlock()
+  const { app, connect } = await startInstance(t, redlock, NaiveGateway)
+  const previous = await redlock.acquire(KEY, 5000)
+  const socket = connect()
+  await waitFor(() => socket.connected)
+
+  socket.close()
+  await waitFor(() => app.get(NaiveGateway).hasSeenDisconnect)
+  await previous.release()
+  await redlock.advance(60_000)
+  assert.equal(await redlock.isLocked(KEY), true)
+})
+
+test('a device is heard again after Redis has stalled for longer than the TTL, and a shutdown frees its key', async (t) => {
+  const [server] = await servers(t, 1)
+  const { app, connect, warnings } = await startInstance(t, [server.url])
+  const socket = connect()
+  await waitFor(() => isHeard(socket), { deadline: 60_000 })
+
+  await expectReconnection(socket, () => server.pause()).finally(() => server.resume())
+  assert.match(warnings().join(), /Closing a connection: LockLostError/)
+  await waitFor(() => isHeard(socket), { deadline: 60_000 })
+
+  await app.close()
+  assert.equal(await server.command('EXISTS', KEY), 0)
 })
