@@ -439,6 +439,15 @@ describe('the documented permissions are enough', () => {
     assert.doesNotMatch(stdout, /Warnings/)
   })
 
+  test('a user that is restricted to a keyPrefix needs --prefix to run doctor', async () => {
+    const url = await createDocumentedUser('SECURITY.md', 'quorlock')
+    await cluster.servers[0].command('ACL', 'SETUSER', 'quorlock', 'resetkeys', '~shop:*', 'resetchannels', '&shop:*')
+
+    assert.equal((await quorlock([url], 'doctor')).code, 1)
+    const { code, stdout } = await quorlock([url], 'doctor', '--prefix', 'shop:')
+    assert.equal(code, 0, stdout)
+  })
+
   test('the ACL permissions that the docs give an operator are enough for doctor, list, inspect and unlock', async (t) => {
     const [server] = cluster.servers
     const url = await createDocumentedUser('docs/reference/cli.md', 'operator')
