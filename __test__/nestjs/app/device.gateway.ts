@@ -4,15 +4,27 @@ import { Logger } from '@nestjs/common'
 import { SubscribeMessage, WebSocketGateway, WsException } from '@nestjs/websockets'
 import type { Lock } from 'quorlock'
 import { RedlockService } from 'quorlock/nestjs'
-import type { Socket } from 'socket.io'
+import type { Namespace, Socket } from 'socket.io'
 
-@WebSocketGateway()
+@WebSocketGateway({ namespace: 'devices' })
 export class DeviceGateway {
   private readonly logger = new Logger(DeviceGateway.name)
   private readonly locks = new WeakMap<Socket, Promise<Lock | null>>()
 
   constructor(private readonly redlock: RedlockService) {}
 
+  afterInit(namespace: Namespace) {
+    namespace.use((socket, next) => {
+      // Stands in for verifying a token, and looking up its device.
+      const { deviceId } = socket.handshake.auth
+      if (!deviceId) return next(new Error('Unknown device'))
+
+      socket.data.deviceId = deviceId
+      next()
+    })
+  }
+
+  // Await nothing here, or a socket that leaves meanwhile keeps the key.
   handleConnection(socket: Socket) {
     this.locks.set(socket, this.lockDevice(socket))
   }
@@ -44,7 +56,7 @@ export class DeviceGateway {
     }
 
     try {
-      const key = `lock:device:${socket.handshake.auth.deviceId}`
+      const key = `lock:device:${socket.data.deviceId}`
       const lock = await this.redlock.acquire(key, 5000, {
         renew: true,
         maxHold: Infinity,

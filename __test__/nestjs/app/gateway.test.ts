@@ -10,7 +10,7 @@ import { SubscribeMessage, WebSocketGateway, WebSocketServer } from '@nestjs/web
 import { FallbackLock, type Lock, type Redlock } from 'quorlock'
 import { RedlockModule, RedlockService } from 'quorlock/nestjs'
 import { TestRedlock } from 'quorlock/testing'
-import type { Namespace } from 'socket.io'
+import type { Server, ServerOptions } from 'socket.io'
 import { Manager, type Socket } from 'socket.io-client'
 import { DeviceGateway } from './device.gateway.js'
 import { memory, PATIENT, Recorder, servers, waitFor, withTimeout } from './support.js'
@@ -19,9 +19,10 @@ const KEY = 'lock:device:7'
 const DEFAULT_WAIT_MS = 25_000
 const DEFAULT_MAX_HOLD_MS = 600_000
 
-@WebSocketGateway({ namespace: 'chat' })
+/** Another gateway of the application, on the default namespace. */
+@WebSocketGateway()
 class ChatGateway {
-  @WebSocketServer() namespace!: Namespace
+  @WebSocketServer() server!: Server
 
   @SubscribeMessage('echo')
   echo(_socket: unknown, text: string) {
@@ -33,7 +34,7 @@ class ChatGateway {
 async function startInstance(
   t: TestContext,
   locks: Redlock | FallbackLock | string[],
-  gateway: Provider = DeviceGateway,
+  { gateway = DeviceGateway, options }: { gateway?: Provider; options?: Partial<ServerOptions> } = {},
 ) {
   const nodes = Array.isArray(locks) ? locks : memory()
   const builder = Test.createTestingModule({
@@ -44,7 +45,12 @@ async function startInstance(
 
   const logger = new Recorder()
   const app = (await builder.compile()).createNestApplication({ logger })
-  app.useWebSocketAdapter(new IoAdapter(app))
+  class Adapter extends IoAdapter {
+    override createIOServer(port: number, given: ServerOptions) {
+      return super.createIOServer(port, { ...given, ...options })
+    }
+  }
+  app.useWebSocketAdapter(new Adapter(app))
   await app.listen(0, '127.0.0.1')
   const url = await app.getUrl()
 
@@ -55,16 +61,21 @@ async function startInstance(
     await app.close()
   })
 
-  /** Opens a connection, unless it is given one to share. */
-  function connect(namespace = '/', manager = new Manager(url, { transports: ['websocket'], reconnectionDelay: 10 })) {
-    const socket = manager.socket(namespace, { auth: { deviceId: 7 } })
+  function open(manager: Manager, namespace: string, auth: object) {
+    const socket = manager.socket(namespace, { auth })
     sockets.push(socket)
     return socket
   }
 
+  /** Opens a device's socket, over a connection of its own. */
+  const connect = (auth: object = { deviceId: 7 }) =>
+    open(new Manager(url, { transports: ['websocket'], reconnectionDelay: 10 }), '/devices', auth)
+  /** Opens a socket that shares the connection of a device's. */
+  const connectChat = (device: Socket) => open(device.io, '/', {})
+
   const warnings = () => logger.lines.filter((line) => line.startsWith('warn [DeviceGateway]'))
   const hasSaved = (reading: number) => logger.lines.includes(`log [DeviceGateway] Saved ${reading}`)
-  return { app, connect, warnings, hasSaved }
+  return { app, connect, connectChat, warnings, hasSaved }
 }
 
 /** Sends a reading once, and resolves with whether the gateway has acknowledged it. */
@@ -90,18 +101,54 @@ async function expectReconnection(socket: Socket, action: () => unknown) {
 /** Resolves once the server has received everything that was sent over the connection of this chat socket. */
 const roundTrip = async (chat: Socket) => assert.equal(await chat.timeout(20_000).emitWithAck('echo', 'hi'), 'hi')
 
-test('a message that is sent on connecting waits for the lock, and is heard', async (t) => {
+test('a message that is sent on connecting waits for the lock and is heard, and so is its repetition', async (t) => {
   const redlock = new TestRedlock()
-  const { connect } = await startInstance(t, redlock)
+  const { connect, connectChat } = await startInstance(t, redlock)
   const previous = await redlock.acquire(KEY, 5000)
 
   const socket = connect()
-  const heard = isHeard(socket)
+  const heard = Promise.all([isHeard(socket), isHeard(socket)])
   await waitFor(() => socket.connected)
-  await roundTrip(connect('/chat', socket.io))
+  await roundTrip(connectChat(socket))
   await previous.release()
 
-  assert.equal(await heard, true)
+  assert.deepEqual(await heard, [true, true])
+})
+
+test('different devices are heard at the same time', async (t) => {
+  const { connect } = await startInstance(t, new TestRedlock())
+  for (const deviceId of [7, 8]) assert.equal(await isHeard(connect({ deviceId })), true)
+})
+
+test('neither an unknown device nor the client of another gateway takes a lock', async (t) => {
+  const redlock = new TestRedlock()
+  const acquire = t.mock.method(redlock, 'acquire').mock
+  const { connect, connectChat } = await startInstance(t, redlock)
+  const socket = connect({})
+  const refusals: string[] = []
+  socket.on('connect_error', ({ message }) => refusals.push(message))
+
+  await roundTrip(connectChat(socket))
+  await waitFor(() => refusals.includes('Unknown device'))
+  assert.equal(acquire.callCount(), 0)
+})
+
+test("a recovered connection, which skips the middleware, cannot claim another device's key", async (t) => {
+  const redlock = new TestRedlock()
+  const { app, connect } = await startInstance(t, redlock, { options: { connectionStateRecovery: {} } })
+  const socket = connect()
+  assert.equal(await isHeard(socket), true)
+
+  // Socket.IO only recovers a client that has received an event.
+  const received = new Promise((resolve) => socket.once('news', resolve))
+  app.get(ChatGateway).server.of('/devices').emit('news')
+  await withTimeout(20_000, received)
+
+  socket.auth = { deviceId: 8 }
+  await redlock.loseLock(KEY)
+  await waitFor(() => socket.recovered)
+  assert.equal(await isHeard(socket), true)
+  assert.deepEqual([await redlock.isLocked(KEY), await redlock.isLocked('lock:device:8')], [true, false])
 })
 
 test('of two sockets of one device on two instances, the second is only heard once the first has left', async (t) => {
@@ -110,9 +157,9 @@ test('of two sockets of one device on two instances, the second is only heard on
   const first = (await startInstance(t, redlock)).connect()
   assert.equal(await isHeard(first), true)
 
-  const { connect, warnings, hasSaved } = await startInstance(t, otherRedlock)
+  const { connect, connectChat, warnings, hasSaved } = await startInstance(t, otherRedlock)
   const second = connect()
-  const chat = connect('/chat', second.io)
+  const chat = connectChat(second)
   for (let waits = 1; waits <= 2; waits += 1) {
     await waitFor(() => second.connected && chat.connected)
     const heard = isHeard(second, waits)
@@ -143,7 +190,7 @@ test('a socket that has lost its lock is not heard, even before its connection h
   const redlock = new TestRedlock()
   const { app, connect } = await startInstance(t, redlock)
   assert.equal(await isHeard(connect()), true)
-  const [socket] = app.get(ChatGateway).namespace.server.of('/').sockets.values()
+  const [socket] = app.get(ChatGateway).server.of('/devices').sockets.values()
 
   await redlock.loseLock(KEY)
   await assert.rejects(app.get(DeviceGateway).saveReading(socket, 21), /Please send that again/)
@@ -164,13 +211,14 @@ test('a client reconnects and is heard if its lock is lost before the gateway ge
 for (const state of ['holds the lock', 'waits for the lock']) {
   test(`a socket that leaves while it ${state} frees the key, and other namespaces keep their connection`, async (t) => {
     const redlock = new TestRedlock()
-    const { connect, warnings } = await startInstance(t, redlock)
+    const { connect, connectChat, warnings } = await startInstance(t, redlock)
     const previous = state === 'waits for the lock' ? await redlock.acquire(KEY, 5000) : undefined
     const socket = connect()
-    const chat = connect('/chat', socket.io)
+    const chat = connectChat(socket)
     await roundTrip(chat)
     const { id } = chat
-    await (previous ? waitFor(() => redlock.stats().waiting === 1) : isHeard(socket))
+    if (previous) await waitFor(() => redlock.stats().waiting === 1)
+    else assert.equal(await isHeard(socket), true)
 
     socket.close()
     await waitFor(() => redlock.stats().waiting === 0, { what: 'the wait has been cancelled' })
@@ -184,9 +232,9 @@ for (const state of ['holds the lock', 'waits for the lock']) {
 
 test('other namespaces reconnect together with a socket that has lost its lock', async (t) => {
   const redlock = new TestRedlock()
-  const { connect } = await startInstance(t, redlock)
+  const { connect, connectChat } = await startInstance(t, redlock)
   const socket = connect()
-  const chat = connect('/chat', socket.io)
+  const chat = connectChat(socket)
   assert.equal(await isHeard(socket), true)
 
   await expectReconnection(chat, () => redlock.loseLock(KEY))
@@ -210,7 +258,7 @@ test('with a fallback, two sockets of one device are still heard long after an o
 })
 
 /** What the sample is not: a gateway that neither cancels a pending `acquire` nor awaits it. */
-@WebSocketGateway()
+@WebSocketGateway({ namespace: 'devices' })
 class NaiveGateway {
   @Inject(RedlockService) redlock!: RedlockService
   hasSeenDisconnect = false
@@ -227,7 +275,7 @@ class NaiveGateway {
 
 test('without the signal, a socket that disconnects during the wait gets the lock afterwards, and keeps it', async (t) => {
   const redlock = new TestRedlock()
-  const { app, connect } = await startInstance(t, redlock, NaiveGateway)
+  const { app, connect } = await startInstance(t, redlock, { gateway: NaiveGateway })
   const previous = await redlock.acquire(KEY, 5000)
   const socket = connect()
   await waitFor(() => socket.connected)
