@@ -71,6 +71,11 @@ impl Keys {
         one.into_iter().cloned().chain(many.iter().map(|key| Arc::from(&**key)))
     }
 
+    /// The index of `key` in [`Self::iter`], by which a [`KeyMask`] refers to it.
+    pub(crate) fn index_of(&self, key: &str) -> Option<usize> {
+        self.iter().position(|own| own == key)
+    }
+
     /// The key, if there is exactly one.
     pub fn single(&self) -> Option<&Arc<str>> {
         match self {

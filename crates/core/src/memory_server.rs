@@ -20,8 +20,8 @@ use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
 use crate::protocol::{
-    Command, KeyReply, KeyState, MembershipReply, NotALockReason, QueueAction, QueueStatus, Reply, Request,
-    SharedCommand, TokenRejection,
+    Command, KeyReply, KeyState, MembershipReply, NotALockReason, QueueStatus, Reply, Request, SharedCommand,
+    TokenRejection,
 };
 use crate::queue::local::parse_permit_key;
 
@@ -229,7 +229,8 @@ impl MemoryServer {
             // On Redis, too, this is the repair script with a ttl of 0.
             Command::RaiseFence => self.repair(now_us, key, id, 0, request.tokens),
             Command::Shared(command) => {
-                self.execute_shared(now_us / 1000, key, id, command, request.queue_action == QueueAction::BypassIntent)
+                let bypasses_intent = request.queue_action.bypasses_intent(&request.keys, key);
+                self.execute_shared(now_us / 1000, key, id, command, bypasses_intent)
             }
             Command::Release
             | Command::GetHolder
@@ -520,7 +521,7 @@ impl MemoryServer {
         None
     }
 
-    /// Performs the [`QueueAction`] of a release, and adds the notified waiter to its `reply`.
+    /// Performs the [`QueueAction`](crate::QueueAction) of a release, and adds the notified waiter to its `reply`.
     fn notify_after_release(&mut self, lock: &Arc<str>, request: &Request, reply: KeyReply) -> KeyReply {
         if !request.queue_action.may_notify() {
             return reply;

@@ -218,9 +218,9 @@ pub enum QueueAction {
     /// With a release: remove the holder's own entry from the remote queue, and then do as [`Self::NotifyNext`]. An
     /// exclusive holder that had to wait may stay enqueued until it releases, so that later waiters see it ahead.
     DequeueAndNotifyNext(WaiterId),
-    /// With a shared acquire: ignore the intent lock. The waiter was notified as the head of the queue, so it is ahead
-    /// of the exclusive waiter that holds the intent lock.
-    BypassIntent,
+    /// With a shared acquire: ignore the intent locks of these keys. Their queues have let the waiter go ahead, so it
+    /// comes before the exclusive waiters that hold those intent locks.
+    BypassIntent(KeyMask),
 }
 
 impl QueueAction {
@@ -236,8 +236,14 @@ impl QueueAction {
     pub fn waiter_to_dequeue(self) -> Option<WaiterId> {
         match self {
             Self::DequeueAndNotifyNext(waiter) => Some(waiter),
-            Self::None | Self::NotifyNext | Self::BypassIntent => None,
+            Self::None | Self::NotifyNext | Self::BypassIntent(_) => None,
         }
+    }
+
+    /// Whether a shared acquire of `keys` ignores the intent lock of `key`, which is one of them.
+    pub fn bypasses_intent(self, keys: &Keys, key: &str) -> bool {
+        let Self::BypassIntent(bypassed) = self else { return false };
+        keys.index_of(key).is_some_and(|index| bypassed.contains(index))
     }
 }
 
@@ -252,8 +258,9 @@ pub(crate) struct RequestMeta {
     pub(crate) waiter: Option<(usize, WaiterId)>,
     /// Each node notifies the head of its own queue when the lock is released.
     pub(crate) notifies_waiters: bool,
-    /// The remote queue has let the acquiring call go ahead, so an intent lock does not keep it out.
-    pub(crate) was_notified: bool,
+    /// The keys whose remote queues have let the acquiring call go ahead, so that their intent locks do not keep it
+    /// out.
+    pub(crate) offered_keys: KeyMask,
 }
 
 impl Request {
@@ -282,8 +289,8 @@ impl Request {
                 Some((queue_node, waiter)) if queue_node == node => QueueAction::DequeueAndNotifyNext(waiter),
                 _ => QueueAction::NotifyNext,
             }
-        } else if meta.was_notified && meta.shared && command.is_acquire() {
-            QueueAction::BypassIntent
+        } else if meta.shared && command.is_acquire() && !meta.offered_keys.is_empty() {
+            QueueAction::BypassIntent(meta.offered_keys)
         } else {
             QueueAction::None
         };

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use quorlock_core::key_layout::INTENT_SUFFIX;
 use quorlock_core::{
-    ChannelId, Command, GrantMark, Instant, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
+    ChannelId, Command, GrantMark, Instant, KeyMask, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
     MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX,
     SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
 };
@@ -402,7 +402,7 @@ impl ServerPair {
         WaiterId::new(channel, "", rng.pick(&[0, 0x8600_0000]), rng.below(3) as u32)
     }
 
-    /// Makes some releases notify the next waiter.
+    /// Makes some shared acquires bypass the intent locks of some keys, and some releases notify the next waiter.
     ///
     /// Only releases whose keys occur once in the batch are eligible. Coalesced releases of one key notify the waiter
     /// once, whereas the in-memory server executes them separately and would notify it each time.
@@ -412,7 +412,10 @@ impl ServerPair {
             let occurs_once =
                 |key: &str| batch.iter().filter(|other| other.keys.iter().any(|own| own == key)).count() == 1;
 
-            if request.command.is_release() && rng.percent(70) && request.keys.iter().all(occurs_once) {
+            if matches!(request.command, Command::Shared(SharedCommand::Acquire { .. })) && rng.percent(50) {
+                let keys = KeyMask::from_bits(rng.between(1, (1 << request.keys.len()) - 1));
+                batch[index].queue_action = QueueAction::BypassIntent(keys);
+            } else if request.command.is_release() && rng.percent(70) && request.keys.iter().all(occurs_once) {
                 batch[index].queue_action = if rng.percent(50) {
                     QueueAction::NotifyNext
                 } else {

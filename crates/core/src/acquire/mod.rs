@@ -482,8 +482,8 @@ impl Acquisition {
         }
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
-        let was_notified = self.remote.on_round_begun();
-        let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, was_notified, ..RequestMeta::default() };
+        let offered_keys = if self.remote.on_round_begun() { self.keys.mask() } else { crate::keys::KeyMask::NONE };
+        let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, offered_keys, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.common);
         let mut lock = context.new_lock(self.keys.clone(), meta, key_ttl);
         let rule = self.choose_rule(context.common);

@@ -451,7 +451,7 @@ impl Acquisition {
 
         log_call!(context.call, &self.params.keys, WokenByNotification);
         self.variations.permits.set_hint(permit);
-        let key_index = self.params.keys.iter().position(|wanted| wanted == base).unwrap_or(0);
+        let key_index = self.params.keys.index_of(base).unwrap_or(0);
         let delay = self.remote.on_notified(context.common, node, key_index);
         Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
     }

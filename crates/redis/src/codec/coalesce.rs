@@ -153,7 +153,7 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
 pub(super) mod tests {
     use super::super::script::{self, RELEASE};
     use super::*;
-    use quorlock_core::{ChannelId, GrantMark, Keys, LockId, QueueAction, RequestId, RequestKind, WaiterId};
+    use quorlock_core::{ChannelId, GrantMark, KeyMask, Keys, LockId, QueueAction, RequestId, RequestKind, WaiterId};
 
     pub(crate) fn request(command: Command, keys: Keys) -> Request {
         Request {
@@ -258,8 +258,8 @@ pub(super) mod tests {
         let shared = |command| request(Command::Shared(command), Keys::one("k"));
         let holders = "k:quorlock:shared";
 
-        let bypass =
-            Request { queue_action: QueueAction::BypassIntent, ..shared(SharedCommand::Acquire { ttl_ms: 70 }) };
+        let queue_action = QueueAction::BypassIntent(KeyMask::FIRST);
+        let bypass = Request { queue_action, ..shared(SharedCommand::Acquire { ttl_ms: 70 }) };
         assert_eq!(encode_to_args(&[bypass], BY_HASH)[2..], ["2", "k", holders, "acquire", "1", &id, "70", ""]);
 
         let unless_marked = Some(GrantMark { key: "mark".into(), incarnation: "run".into() }.into());
@@ -271,6 +271,19 @@ pub(super) mod tests {
             .map(|queue_action| Request { queue_action, ..shared(SharedCommand::Release) });
         let args = ["3", "k", holders, "k:quorlock:queue", "release", "2", &id, &id, &WAITER.to_string(), ""];
         assert_eq!(encode_to_args(&releases, BY_HASH)[2..], args);
+    }
+
+    #[test]
+    fn a_shared_acquire_names_the_intent_lock_of_each_key_that_it_may_not_bypass() {
+        let keys = Keys::many(["a", "b", "c"].map(Box::from).into());
+        let acquire = Request {
+            queue_action: QueueAction::BypassIntent(KeyMask::from_bits(0b010)),
+            ..request(Command::Shared(SharedCommand::Acquire { ttl_ms: 70 }), keys)
+        };
+
+        let mut args = encode_to_args(&[acquire], BY_HASH);
+        args.retain(|arg| arg.ends_with(":intent"));
+        assert_eq!(args, ["a:quorlock:intent", "c:quorlock:intent"]);
     }
 
     #[test]

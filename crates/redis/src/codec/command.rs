@@ -177,7 +177,7 @@ pub(super) fn encode_shared(
     debug_assert!(mark.is_none() || holders.len() == 1, "with a grant mark, the script serves only one holder");
 
     let (operation, third_key) = match command {
-        SharedCommand::Acquire { .. } if action == QueueAction::BypassIntent => ("acquire", None),
+        SharedCommand::Acquire { .. } if action.bypasses_intent(&first.keys, key) => ("acquire", None),
         SharedCommand::Acquire { .. } => ("acquire", Some(SuffixedKey(key, INTENT_SUFFIX))),
         SharedCommand::Extend { .. } => ("extend", mark.map(|mark| SuffixedKey(&mark.key, ""))),
         SharedCommand::Release => ("release", action.may_notify().then(|| queue_key(key))),
