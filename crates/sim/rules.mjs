@@ -55,6 +55,8 @@ export const rules = {
     'A call for several keys that waits for a long holder of one of them holds up calls for the others for less than two seconds.',
   several_keys_are_served:
     'A call for several keys does not starve behind steady calls for its single keys, in whichever processes they are.',
+  writers_are_served:
+    'An exclusive call for one key does not starve behind steady shared calls for several keys, in whichever processes they are.',
   burst_is_served: 'A burst of calls that slow servers can handle within half of its wait is served in full.',
   slow_is_not_dead:
     "While a quorum of servers answers within a round's timeout, and none is quarantined or overloaded, a call with the default wait gets a key that nobody holds or awaits.",

@@ -184,7 +184,16 @@ for (const [name, open] of Object.entries(otherClients)) {
 test('no call starves when four processes mix exclusive, shared, semaphore and multi-key locks on the same keys', async (t) => {
   const folder = createHistoryDir(t)
   const [a, b, c] = ['a', 'b', 'c'].map(uniqueKey)
-  const kinds = [[a], [b], [[a, b]], [[b, c]], [a, { shared: true }], [b, { shared: true }], [c, { limit: 2 }]]
+  const kinds = [
+    [a],
+    [b],
+    [[a, b]],
+    [[b, c]],
+    [a, { shared: true }],
+    [b, { shared: true }],
+    [[a, b], { shared: true }],
+    [c, { limit: 2 }],
+  ]
   const calls = (await connectInstances(t, cluster.urls, 4)).flatMap((redlock, i) => {
     const recorder = new Recorder(folder, `process ${i}`)
     const callback = (how) => (lock) => recorder.section(lock, () => sleep(2), how)

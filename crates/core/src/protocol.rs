@@ -218,8 +218,8 @@ pub enum QueueAction {
     /// With a release: remove the holder's own entry from the remote queue, and then do as [`Self::NotifyNext`]. An
     /// exclusive holder that had to wait may stay enqueued until it releases, so that later waiters see it ahead.
     DequeueAndNotifyNext(WaiterId),
-    /// With a shared acquire: ignore the intent locks of these keys. Their queues have let the waiter go ahead, so it
-    /// comes before the exclusive waiters that hold those intent locks.
+    /// With a shared acquire: ignore the intent locks of these keys. The waiter has had to queue, and its turn
+    /// has come.
     BypassIntent(KeyMask),
 }
 
@@ -258,9 +258,8 @@ pub(crate) struct RequestMeta {
     pub(crate) waiter: Option<(usize, WaiterId)>,
     /// Each node notifies the head of its own queue when the lock is released.
     pub(crate) notifies_waiters: bool,
-    /// The keys whose remote queues have let the acquiring call go ahead, so that their intent locks do not keep it
-    /// out.
-    pub(crate) offered_keys: KeyMask,
+    /// The keys whose intent locks do not keep the acquiring call out, because its turn has come.
+    pub(crate) bypassed_keys: KeyMask,
 }
 
 impl Request {
@@ -289,8 +288,8 @@ impl Request {
                 Some((queue_node, waiter)) if queue_node == node => QueueAction::DequeueAndNotifyNext(waiter),
                 _ => QueueAction::NotifyNext,
             }
-        } else if meta.shared && command.is_acquire() && !meta.offered_keys.is_empty() {
-            QueueAction::BypassIntent(meta.offered_keys)
+        } else if meta.shared && command.is_acquire() && !meta.bypassed_keys.is_empty() {
+            QueueAction::BypassIntent(meta.bypassed_keys)
         } else {
             QueueAction::None
         };

@@ -2,21 +2,40 @@
 //!
 //! While the intent lock of a key exists on a node, that node admits no new shared holders, but the present ones may
 //! finish. SQLite's `PENDING` lock works the same way.
+//!
+//! # Who may pass
+//!
+//! A busy key may have an intent lock all the time, which would starve the readers instead. So when a key's
+//! [remote queue](crate::queue::remote) offers it to a reader, that reader's next round *bypasses* the intent lock.
+//!
+//! An offer for one key says nothing about the writers of another. A reader with several keys therefore bypasses only
+//! the intent locks of the keys that it has been offered or granted so far, and queues again if another one refuses it.
+//! It does so for at most [`MAX_TURNS`], and then bypasses them all.
+//!
+//! The round after an offer must at least bypass the intent lock of the offered key. A queue offers a free key to its
+//! head even if that key has an intent lock, so the reader would otherwise be refused and woken forever, without sleep.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
+use super::Acquisition;
 use crate::context::{CallContext, EngineContext};
 use crate::id::is_shared_value;
 use crate::key_layout::INTENT_SUFFIX;
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::prelude::*;
 use crate::protocol::{KeyState, RequestMeta};
 use crate::redlock::replication::ReplicatedLock;
+use crate::redlock::tally::VoteResult;
 use crate::time::Instant;
 
 /// An intent lock expires after this time, in case its process has died. A call that waits longer acquires it again.
 const INTENT_TTL: Duration = Duration::from_secs(5);
+/// How often a reader with several keys waits for its turn after a refusal, before it bypasses all intent locks.
+///
+/// With one turn, readers that have waited for a product would pass the writer of a key that they all share, such as
+/// the shop's, and starve it. Without a limit, a reader with 64 busy keys would wait for one after the other.
+const MAX_TURNS: u32 = 2;
 
 /// The intent lock of one exclusive waiter.
 ///
@@ -70,4 +89,48 @@ impl IntentLock {
 
 fn is_shared(state: &KeyState) -> bool {
     matches!(state, KeyState::Held { value, .. } if is_shared_value(value))
+}
+
+/// What a shared call for several keys remembers until it ends, to decide which intent locks it may bypass.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct IntentBypass {
+    /// The keys that a queue has offered to the call, or that a quorum has granted in one of its failed rounds.
+    cleared_keys: KeyMask,
+    /// How many rounds have begun with an offer, apart from the call's first round.
+    turns: u32,
+}
+
+impl Acquisition {
+    /// Returns the keys whose intent locks the round that is about to begin bypasses.
+    pub(super) fn choose_bypassed_keys(&mut self) -> KeyMask {
+        let all_keys = self.keys.mask();
+        if !self.params.mode.is_shared() || !self.remote.was_notified() {
+            return KeyMask::NONE;
+        }
+        if self.keys.single().is_some() {
+            return all_keys;
+        }
+
+        let bypass = &mut self.variations.intent_bypass;
+        for key in all_keys.iter().filter(|key| self.remote.has_offer_for(*key)) {
+            bypass.cleared_keys.insert(key);
+        }
+        if self.rounds > 0 {
+            bypass.turns += 1;
+        }
+
+        if bypass.turns >= MAX_TURNS { all_keys } else { bypass.cleared_keys }
+    }
+
+    /// Remembers the keys that a refused round was granted, so that their later writers do not hold the call up.
+    pub(super) fn clear_granted_keys(&mut self, quorum: usize) {
+        if !self.params.mode.is_shared() {
+            return;
+        }
+
+        let tally = self.round.tally();
+        for key in self.keys.mask().iter().filter(|key| tally.result_for(*key, quorum) == VoteResult::Granted) {
+            self.variations.intent_bypass.cleared_keys.insert(key);
+        }
+    }
 }

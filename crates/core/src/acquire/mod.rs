@@ -65,7 +65,7 @@ use self::backfill::Backfill;
 use self::deadlines::Deadlines;
 use self::fencing::TokenNegotiation;
 use self::grant::Acceptance;
-use self::intent::IntentLock;
+use self::intent::{IntentBypass, IntentLock};
 use self::overtime::OvertimeProgress;
 use self::permit::PermitSearch;
 use self::remote_wait::RemoteWait;
@@ -198,6 +198,7 @@ struct Variations {
     permits: PermitSearch,
     tokens: TokenNegotiation,
     intent_lock: IntentLock,
+    intent_bypass: IntentBypass,
     /// The call is a shared waiter that has been waiting behind the delegate of its local queue.
     is_follower: bool,
     /// `None` unless the call may wait for several keys.
@@ -482,8 +483,10 @@ impl Acquisition {
         }
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
-        let offered_keys = if self.remote.on_round_begun() { self.keys.mask() } else { crate::keys::KeyMask::NONE };
-        let meta = RequestMeta { shared: self.params.mode.is_shared(), tokens, offered_keys, ..RequestMeta::default() };
+        let bypassed_keys = self.choose_bypassed_keys();
+        self.remote.on_round_begun();
+        let meta =
+            RequestMeta { shared: self.params.mode.is_shared(), tokens, bypassed_keys, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.common);
         let mut lock = context.new_lock(self.keys.clone(), meta, key_ttl);
         let rule = self.choose_rule(context.common);
@@ -636,6 +639,7 @@ impl Acquisition {
         }
         if self.was_refused() {
             self.contended = true;
+            self.clear_granted_keys(context.quorum());
             self.remote.on_round_refused(context, &self.params, &self.queues);
         }
         if self.params.mode.is_semaphore() {

@@ -134,6 +134,11 @@ impl RemoteWait {
         matches!(self.offer, Offer::Open { .. })
     }
 
+    /// Whether some node has offered the key with this index since the last round began.
+    pub(super) fn has_offer_for(&self, key_index: usize) -> bool {
+        self.offer.count_nodes(key_index) > 0
+    }
+
     /// Whether a node has reported that the call cannot have the key yet.
     pub(super) fn has_position(&self) -> bool {
         self.position != Position::Unknown
@@ -174,12 +179,11 @@ impl RemoteWait {
         self.offer = Offer::Awaited;
     }
 
-    /// A round begins, which uses up the notification and outdates the position. Returns whether the call was notified.
-    pub(super) fn on_round_begun(&mut self) -> bool {
+    /// A round begins, which uses up the notification and outdates the position.
+    pub(super) fn on_round_begun(&mut self) {
         let was_notified = self.was_notified();
         self.position = Position::Unknown;
         self.offer = if was_notified { Offer::Taken } else { Offer::Awaited };
-        was_notified
     }
 
     /// A node has refused the call's round. If that round began with an offer, the call has been overtaken.

@@ -34,6 +34,7 @@ mod repair;
 mod restart;
 mod safety;
 mod semaphore;
+mod shared_keys;
 mod slow;
 mod transfer;
 mod votes;

@@ -31,7 +31,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 86 || !is_eligible(plan) {
+    if choice >= 87 || !is_eligible(plan) {
         return;
     }
 
@@ -84,6 +84,8 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         82 if has_rivals => hidden_info::restart_only_server(rng, plan, ops),
         83 if has_rivals => hidden_info::restart_after_info_is_allowed(rng, plan, ops, servers),
         84 | 85 => slow_servers::lock_free_keys(rng, plan, ops, servers),
+        86 if rng.percent(50) => several_keys::write_among_shared_carts(rng, plan, ops),
+        86 => several_keys::share_carts_among_writers(rng, plan, ops),
         _ => plan.is_scenario = false,
     }
 }

@@ -1,10 +1,11 @@
-//! Scenarios for the two opposite duties of a call for several keys: not to hold up free keys, and not to starve.
+//! Scenarios for the opposite duties of a call for several keys: not to hold up free keys or waiting writers, and not
+//! to starve.
 //!
 //! At most one server is down, and each call has a wait that is only long enough if the engine meets that duty.
 
 use std::time::Duration;
 
-use quorlock_core::RetryPolicy;
+use quorlock_core::{LockMode, RetryPolicy};
 
 use super::{acquire, allow_long_holds, draw_process, synchronize_clocks};
 use crate::clock::{MS, SECOND, Time};
@@ -64,8 +65,76 @@ pub(super) fn keep_single_keys_busy(rng: &mut Rng, plan: &mut Plan, ops: &mut Ve
 
     ops.sort_by_key(|op| op.at);
     plan.heal_at = start + 2 * call_count * hold_for + 5 * SECOND;
+    maybe_stop_one_server(rng, plan, start);
+}
 
-    // Without a spare server, the first refusal defeats a round.
+/// Shared carts for two or three of the five keys keep arriving in any process, and overlap, so that no key is ever
+/// free. Meanwhile, writers arrive for single keys, and each must get its key within the time of a few carts.
+pub(super) fn write_among_shared_carts(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    let start = prepare(rng, plan, "writers_are_served");
+    allow_shared_locks(plan);
+    let hold_for = rng.between(100, 400) * MS + 4 * plan.latency.round_trip_ms() * MS;
+    let duration = 20 * hold_for;
+
+    ops.clear();
+    for _ in 0..160 {
+        let cart = acquire(plan, draw_rival(rng, plan), start + rng.below(duration), hold_for);
+        ops.push(Op { keys: draw_cart(rng), mode: LockMode::Shared, renew: true, ..cart });
+    }
+    for nth in 1..=8 {
+        let writer = acquire(plan, draw_rival(rng, plan), start + nth * hold_for, MS);
+        ops.push(Op { keys: 1 << rng.index(KEYS.len()), retry: wait_for(8 * hold_for), ..writer });
+    }
+
+    ops.sort_by_key(|op| op.at);
+    plan.heal_at = start + 2 * duration + 5 * SECOND;
+    maybe_stop_one_server(rng, plan, start);
+}
+
+/// Each key of a shared cart has readers and writers that take turns for longer than the cart waits, so that one of its
+/// keys nearly always has an intent lock. The cart must get its keys all the same.
+pub(super) fn share_carts_among_writers(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    let start = prepare(rng, plan, "several_keys_are_served");
+    allow_shared_locks(plan);
+    let hold_for = rng.between(100, 400) * MS + 4 * plan.latency.round_trip_ms() * MS;
+    let keys = draw_cart(rng);
+    let turn_count = 15;
+
+    ops.clear();
+    for key in (0..KEYS.len()).map(|index| 1 << index).filter(|key| keys & key != 0) {
+        let [reader, writer] = [draw_rival(rng, plan), draw_rival(rng, plan)];
+        let first_at = start + rng.below(hold_for);
+        for nth in 0..turn_count {
+            // Each writer arrives just after a reader has got the key.
+            let at = first_at + nth * hold_for;
+            ops.push(Op { keys: key, mode: LockMode::Shared, renew: true, ..acquire(plan, reader, at, hold_for) });
+            ops.push(Op { keys: key, ..acquire(plan, writer, at + hold_for / 10, MS) });
+        }
+    }
+
+    let cart = acquire(plan, draw_rival(rng, plan), start + 2 * hold_for + rng.below(hold_for), MS);
+    ops.push(Op { keys, mode: LockMode::Shared, retry: wait_for(8 * hold_for), ..cart });
+
+    ops.sort_by_key(|op| op.at);
+    plan.heal_at = start + 2 * turn_count * hold_for + 5 * SECOND;
+    maybe_stop_one_server(rng, plan, start);
+}
+
+/// Returns the mask of two or three keys.
+fn draw_cart(rng: &mut Rng) -> u8 {
+    let mut indexes: Vec<usize> = (0..KEYS.len()).collect();
+    rng.shuffle(&mut indexes);
+    indexes.iter().take(rng.between(2, 3) as usize).map(|index| 1 << index).sum()
+}
+
+fn allow_shared_locks(plan: &mut Plan) {
+    plan.has_shared_locks = true;
+    plan.config.fencing = false;
+}
+
+/// In some plans, a server is down from before `start` until the end. Without a spare server, the first refusal defeats
+/// a round.
+fn maybe_stop_one_server(rng: &mut Rng, plan: &mut Plan, start: Time) {
     if plan.config.node_count > plan.config.quorum && plan.servers.len() == plan.config.node_count && rng.percent(40) {
         let (server, at) = (rng.index(plan.servers.len()), start - 3 * SECOND);
         let outage = FaultKind::Restart { server, duration: plan.heal_at - at, data_loss: DataLoss::Nothing };
