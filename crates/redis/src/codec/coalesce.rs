@@ -281,9 +281,11 @@ pub(super) mod tests {
             ..request(Command::Shared(SharedCommand::Acquire { ttl_ms: 70 }), keys)
         };
 
-        let mut args = encode_to_args(&[acquire], BY_HASH);
-        args.retain(|arg| arg.ends_with(":intent"));
-        assert_eq!(args, ["a:quorlock:intent", "c:quorlock:intent"]);
+        for mode in [BY_HASH, SendMode { unbatched: true, ..BY_HASH }] {
+            let mut args = encode_to_args(std::slice::from_ref(&acquire), mode);
+            args.retain(|arg| arg.ends_with(":intent"));
+            assert_eq!(args, ["a:quorlock:intent", "c:quorlock:intent"], "{mode:?}");
+        }
     }
 
     #[test]

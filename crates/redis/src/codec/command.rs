@@ -27,7 +27,7 @@ pub(crate) fn queue_key(key: &str) -> SuffixedKey<'_> {
 }
 
 /// The queue action that is sent with a request. A request that is resent unbatched after an error goes without its
-/// action, because the action may be what the server refused.
+/// action, because the action may be what the server refused. [`bypasses_intent`] has the one exception.
 pub(crate) fn effective_queue_action(request: &Request, mode: SendMode) -> QueueAction {
     if mode.unbatched { QueueAction::None } else { request.queue_action }
 }
@@ -177,7 +177,7 @@ pub(super) fn encode_shared(
     debug_assert!(mark.is_none() || holders.len() == 1, "with a grant mark, the script serves only one holder");
 
     let (operation, third_key) = match command {
-        SharedCommand::Acquire { .. } if action.bypasses_intent(&first.keys, key) => ("acquire", None),
+        SharedCommand::Acquire { .. } if bypasses_intent(holders[0], mode) => ("acquire", None),
         SharedCommand::Acquire { .. } => ("acquire", Some(SuffixedKey(key, INTENT_SUFFIX))),
         SharedCommand::Extend { .. } => ("extend", mark.map(|mark| SuffixedKey(&mark.key, ""))),
         SharedCommand::Release => ("release", action.may_notify().then(|| queue_key(key))),
@@ -200,6 +200,16 @@ pub(super) fn encode_shared(
         cmd.arg(effective_queue_action(holder.request, mode).waiter_to_dequeue().map(WaiterIdArg));
     }
     cmd
+}
+
+/// Whether a shared acquire ignores the intent lock of one key.
+///
+/// A request for several keys keeps its bypass when it is resent, because the error may concern only one of them. If
+/// the others were refused instead, their queues would offer them again at once, and the call would never sleep.
+fn bypasses_intent(RequestKey { request, key }: RequestKey<'_>, mode: SendMode) -> bool {
+    let has_several_keys = request.keys.single().is_none();
+    let action = if has_several_keys { request.queue_action } else { effective_queue_action(request, mode) };
+    action.bypasses_intent(&request.keys, key)
 }
 
 /// Decodes the values of the commands from [`encode`]. A value that the command cannot produce becomes an error, and
