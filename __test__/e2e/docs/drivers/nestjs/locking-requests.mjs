@@ -176,6 +176,7 @@ export default {
       ['7', 'lock:cart:7'],
       ['07', 'lock:cart:7'],
       ['9007199254740993', 'lock:cart:9007199254740993'],
+      ['18446744073709551615', 'lock:cart:18446744073709551615'],
     ]) {
       assert.deepEqual(JSON.parse(await readAfterWait(redlock, key, () => request(`carts/${text}`))), [key])
     }
@@ -185,6 +186,7 @@ export default {
     for (const path of [randomUUID(), 'renamed/7', '7abc', '7.5', '1e1', '0x7', '%20']) {
       assert.equal((await request(`carts/${path}`)).status, 400, path)
     }
+    assert.equal((await request(`carts/${'7'.repeat(600)}`)).status, 400, 'an id that is too long for a key')
     assert.equal(withLock.callCount(), 0, 'a refused request takes no lock')
   },
 }
