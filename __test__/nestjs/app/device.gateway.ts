@@ -51,7 +51,7 @@ export class DeviceGateway {
     const closeConnection = (reason: unknown) => {
       // If the socket has left, other namespaces may use its connection.
       if (!socket.connected) return
-      this.logger.warn(`Closing a connection: ${reason}`)
+      this.logger.warn(`Closing a connection: ${String(reason)}`)
       socket.conn.close()
     }
 
