@@ -510,9 +510,9 @@ export const mutants = {
     'A shared call for several keys bypasses no intent lock, so new writers can starve it.',
     ['protocol.rs', '!meta.bypassed_keys.is_empty()', '!meta.bypassed_keys.is_empty() && keys.single().is_some()'],
   ],
-  GrantedKeysNotCleared: [
+  GrantedKeysForgotten: [
     'A shared call waits for the writers of a key even if they have come after it was granted that key.',
-    ['acquire/mod.rs', 'self.clear_granted_keys(context.quorum());', ''],
+    ['acquire/mod.rs', 'self.remember_granted_keys(context.quorum());', ''],
   ],
   GivesUpSilently: [
     'A waiter that gives up just as it is notified does not pass the notification on.',
@@ -812,7 +812,7 @@ export const mutantTests = {
   ExpiredCountsAsLost: 'a_late_reply_ends_a_lock_only_if',
   FailoverIsFullRestart: 'if_all_addresses_resolve_to_other_servers',
   FreeVotesCountAsTicket: 'in_a_wide_round_a_ticket_needs_a_quorum',
-  GrantedKeysNotCleared: 'goes_ahead_of_a_later_writer_of_another',
+  GrantedKeysForgotten: 'goes_ahead_of_a_later_writer_of_another',
   JitterIsOverload: 'is_halved_once_they_have_been_slow_for_two_timeouts',
   KeepsKeysOnlyWithSpareNode: 'even_if_the_first_refusal_defeats',
   NearNodeSetsThePace: 'after_a_near_node_has_failed',

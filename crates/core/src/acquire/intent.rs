@@ -95,7 +95,7 @@ fn is_shared(state: &KeyState) -> bool {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct IntentBypass {
     /// The keys that a queue has offered to the call, or that a quorum has granted in one of its failed rounds.
-    cleared_keys: KeyMask,
+    passable_keys: KeyMask,
     /// How many rounds have begun with an offer, apart from the call's first round.
     turns: u32,
 }
@@ -113,24 +113,24 @@ impl Acquisition {
 
         let bypass = &mut self.variations.intent_bypass;
         for key in all_keys.iter().filter(|key| self.remote.has_offer_for(*key)) {
-            bypass.cleared_keys.insert(key);
+            bypass.passable_keys.insert(key);
         }
         if self.rounds > 0 {
             bypass.turns += 1;
         }
 
-        if bypass.turns >= MAX_TURNS { all_keys } else { bypass.cleared_keys }
+        if bypass.turns >= MAX_TURNS { all_keys } else { bypass.passable_keys }
     }
 
     /// Remembers the keys that a refused round was granted, so that their later writers do not hold the call up.
-    pub(super) fn clear_granted_keys(&mut self, quorum: usize) {
+    pub(super) fn remember_granted_keys(&mut self, quorum: usize) {
         if !self.params.mode.is_shared() {
             return;
         }
 
         let tally = self.round.tally();
         for key in self.keys.mask().iter().filter(|key| tally.result_for(*key, quorum) == VoteResult::Granted) {
-            self.variations.intent_bypass.cleared_keys.insert(key);
+            self.variations.intent_bypass.passable_keys.insert(key);
         }
     }
 }

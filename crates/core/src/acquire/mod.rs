@@ -639,7 +639,7 @@ impl Acquisition {
         }
         if self.was_refused() {
             self.contended = true;
-            self.clear_granted_keys(context.quorum());
+            self.remember_granted_keys(context.quorum());
             self.remote.on_round_refused(context, &self.params, &self.queues);
         }
         if self.params.mode.is_semaphore() {
