@@ -6,11 +6,12 @@
 //! # Who may pass
 //!
 //! A busy key may have an intent lock all the time, which would starve the readers instead. So when a key's
-//! [remote queue](crate::queue::remote) offers it to a reader, that reader's next round *bypasses* the intent lock.
+//! [remote queue](crate::queue::remote) offers it to a reader, it is that reader's *turn*, and its next round
+//! *bypasses* the intent lock. A round without an offer, such as a poll, bypasses nothing.
 //!
 //! An offer for one key says nothing about the writers of another. A reader with several keys therefore bypasses only
 //! the intent locks of the keys that it has been offered or granted so far, and queues again if another one refuses it.
-//! It does so for at most [`MAX_TURNS`], and then bypasses them all.
+//! Once it has had [`MAX_TURNS`] turns, it bypasses them all.
 //!
 //! The round after an offer must at least bypass the intent lock of the offered key. A queue offers a free key to its
 //! head even if that key has an intent lock, so the reader would otherwise be refused and woken forever, without sleep.

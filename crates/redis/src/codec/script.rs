@@ -14,8 +14,8 @@ use redis::{Cmd, Script};
 pub(crate) struct SendMode {
     /// Use `EVAL` instead of `EVALSHA`, because the server lacks the script. This also loads the script.
     pub(crate) send_source: bool,
-    /// Use a separate eval for each key, without the queue action. An earlier eval has failed, perhaps only because of
-    /// one of its keys, or because of the queue.
+    /// Use a separate eval for each key, normally without the queue action. An earlier eval has failed, perhaps only
+    /// because of one of its keys, or because of the queue.
     pub(crate) unbatched: bool,
     /// The server may have executed these requests before: on a connection that has since closed, or in an attempt that
     /// failed in part. If a release then finds its key missing, that does not mean that the lock was lost.
