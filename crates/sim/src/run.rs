@@ -49,7 +49,12 @@ fn run_seeds(first: u64, count: u64, threads: u64) -> ExitCode {
     match failure {
         None if coverage.report(histories) => ExitCode::SUCCESS,
         None => ExitCode::FAILURE,
-        Some((seed, _)) => replay_seed(seed),
+        Some((seed, violation)) => {
+            // The replay does not decide the result, because a history that is not deterministic may pass this time.
+            println!("the search has failed at seed {seed}: {}: {}", violation.invariant, violation.message);
+            replay_seed(seed);
+            ExitCode::FAILURE
+        }
     }
 }
 
