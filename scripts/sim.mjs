@@ -5,6 +5,9 @@
 //   npm run sim -- --rules                                     lists the invariants that every run must satisfy
 //
 // `--mutants` skips the mutants that `npm run model-check -- --mutants` covers.
+//
+// `--tolerate-rare` lets a range of seeds go on after rare violations of three invariants, and lists them. It is meant
+// for the nightly search: see `crates/sim/src/strictness.rs`.
 
 import { spawn, spawnSync } from 'node:child_process'
 import { randomInt } from 'node:crypto'
@@ -31,6 +34,7 @@ const { values: options } = parseArgs({
     seed: { type: 'string' },
     mutant: { type: 'string' },
     mutants: { type: 'boolean', default: false },
+    'tolerate-rare': { type: 'boolean', default: false },
     rules: { type: 'boolean', default: false },
   },
 })
@@ -38,6 +42,11 @@ const { values: options } = parseArgs({
 if (options.rules) {
   for (const [name, description] of Object.entries(rules)) console.log(`${name}\t${description}`)
   process.exit()
+}
+
+if (options['tolerate-rare'] && (options.seed !== undefined || options.mutants)) {
+  process.stderr.write('--tolerate-rare cannot be combined with --seed or --mutants, which are always strict\n')
+  process.exit(2)
 }
 
 options.seeds ??= String(options.mutants ? ciSeeds : defaultSeeds)
@@ -84,7 +93,8 @@ async function findCatcher(name) {
 
 function buildArgs() {
   if (options.seed !== undefined) return ['seed', readInteger('seed')]
-  return ['seeds', chooseFirstSeed(), readInteger('seeds'), threads]
+  const command = options['tolerate-rare'] ? 'tolerant-seeds' : 'seeds'
+  return [command, chooseFirstSeed(), readInteger('seeds'), threads]
 }
 
 function chooseFirstSeed() {

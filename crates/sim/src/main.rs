@@ -19,6 +19,7 @@
 //! # Layout
 //!
 //! - [`run`] is the command line. It searches through seeds, and [`shrink`] minimizes a plan that fails.
+//!   [`strictness`] decides which violations fail a search.
 //! - [`plan`] describes a plan and generates one from a seed. [`scenarios`] replaces some of the random plans with
 //!   directed ones, and `regressions` holds fixed plans as unit tests.
 //! - [`simulation`] is the event loop, [`event`] lists its events, and [`trace`] records them.
@@ -47,6 +48,7 @@ mod run;
 mod scenarios;
 mod shrink;
 mod simulation;
+mod strictness;
 mod trace;
 mod world;
 

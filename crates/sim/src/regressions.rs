@@ -14,6 +14,7 @@ use crate::rng::Rng;
 use crate::scenarios::acquire;
 use crate::scenarios::fairness::contend_with_handovers;
 use crate::simulation::{Outcome, Stats, run};
+use crate::strictness::Strictness;
 
 /// Runs a scenario with three healthy servers and three processes once for each seed, and expects no violation.
 fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Vec<Op>)) -> Stats {
@@ -63,7 +64,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
         arrange(&mut Rng::new(seed, 2), &mut plan, &mut ops);
         plan.ops = ops;
 
-        let Outcome { violation, stats, .. } = run(plan);
+        let Outcome { violation, stats, .. } = run(plan, Strictness::Strict);
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
         total.add(&stats);
     }

@@ -2,13 +2,15 @@
 
 use crate::plan::Plan;
 use crate::simulation::{Outcome, run, run_with_trace};
+use crate::strictness::Strictness;
 
 /// Returns a smaller plan that violates the same invariant, and its outcome with a readable trace.
 ///
 /// The search is greedy. It removes one fault or call at a time, and keeps each removal after which the plan still
 /// fails. The result is a local minimum, from which no single fault or call can be removed.
-pub(crate) fn shrink(plan: &Plan, invariant: &str) -> (Plan, Outcome) {
-    let still_fails = |plan: &Plan| run(plan.clone()).violation.is_some_and(|found| found.invariant == invariant);
+pub(crate) fn shrink(plan: &Plan, invariant: &str, strictness: Strictness) -> (Plan, Outcome) {
+    let still_fails =
+        |plan: &Plan| run(plan.clone(), strictness).violation.is_some_and(|found| found.invariant == invariant);
     let mut smallest = plan.clone();
 
     loop {
@@ -33,7 +35,7 @@ pub(crate) fn shrink(plan: &Plan, invariant: &str) -> (Plan, Outcome) {
         }
 
         if (smallest.faults.len(), smallest.ops.len()) == size_before {
-            let outcome = run_with_trace(smallest.clone());
+            let outcome = run_with_trace(smallest.clone(), strictness);
             return (smallest, outcome);
         }
     }

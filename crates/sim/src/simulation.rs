@@ -10,6 +10,7 @@ use crate::invariants::dead_holders::DeadHolder;
 use crate::plan::generate::generate_plan;
 use crate::plan::{DataLoss, Fault, FaultKind, Plan, Trigger};
 use crate::rng::Rng;
+use crate::strictness::Strictness;
 use crate::trace::Trace;
 use crate::world::call::{Calls, KEY_MASK_COUNT, KEYS};
 use crate::world::link::Link;
@@ -21,26 +22,30 @@ use crate::world::transfer::TicketRecord;
 const MAX_EVENTS: u64 = 4_000_000;
 
 /// Executes the plan that a seed generates.
-pub(crate) fn run_seed(seed: u64) -> Outcome {
-    run(generate_plan(seed))
+pub(crate) fn run_seed(seed: u64, strictness: Strictness) -> Outcome {
+    run(generate_plan(seed), strictness)
 }
 
 /// Executes a plan, and records only the hash of its trace.
-pub(crate) fn run(plan: Plan) -> Outcome {
-    Simulation::new(plan, Trace::new(false)).run()
+pub(crate) fn run(plan: Plan, strictness: Strictness) -> Outcome {
+    Simulation::new(plan, strictness, Trace::new(false)).run()
 }
 
 /// Executes a plan, and also records its trace as text.
-pub(crate) fn run_with_trace(plan: Plan) -> Outcome {
-    Simulation::new(plan, Trace::new(true)).run()
+pub(crate) fn run_with_trace(plan: Plan, strictness: Strictness) -> Outcome {
+    Simulation::new(plan, strictness, Trace::new(true)).run()
 }
 
 /// The result of one history.
+#[derive(Default)]
 pub(crate) struct Outcome {
     /// The hash of the trace, by which two histories can be compared.
     pub(crate) hash: u64,
     pub(crate) stats: Stats,
+    /// The violation that has ended the history.
     pub(crate) violation: Option<Violation>,
+    /// The first violation that the [`Strictness`] has let pass.
+    pub(crate) tolerated_violation: Option<Violation>,
     /// The trace as text. Only [`run_with_trace`] records it.
     pub(crate) lines: Vec<String>,
 }
@@ -100,7 +105,8 @@ impl Stats {
 ///
 /// A history has three phases. Until [`Plan::heal_at`], the calls run and the faults are injected. Then all faults end,
 /// and each process acquires each key once more, to probe that the system has recovered. Finally, when nothing is left
-/// to do, the simulation checks that nothing has leaked. The first violation ends the history at once.
+/// to do, the simulation checks that nothing has leaked. A violation ends the history at once, unless the
+/// [`Strictness`] tolerates it.
 ///
 /// This file holds the loop. The event handlers are in [`crate::world`], and the checks in [`crate::invariants`].
 pub(crate) struct Simulation {
@@ -127,8 +133,11 @@ pub(crate) struct Simulation {
     pub(crate) stats: Stats,
     /// For the statistics: the rule of each round that has asked a young server, by its lock id.
     pub(crate) young_rounds: BTreeMap<[u8; 16], RoundRule>,
-    /// The first violation.
+    strictness: Strictness,
+    /// The first violation that is not tolerated.
     pub(crate) violation: Option<Violation>,
+    /// The first violation that is tolerated.
+    tolerated_violation: Option<Violation>,
 
     /// For the error classes: the longest extra delay that a message has had a chance of so far.
     pub(crate) slowest_message_us: u64,
@@ -149,7 +158,7 @@ pub(crate) struct Simulation {
 }
 
 impl Simulation {
-    fn new(plan: Plan, trace: Trace) -> Self {
+    fn new(plan: Plan, strictness: Strictness, trace: Trace) -> Self {
         let seed = plan.seed;
 
         let servers = (0..plan.servers.len())
@@ -192,7 +201,9 @@ impl Simulation {
                 ..Stats::default()
             },
             young_rounds: BTreeMap::new(),
+            strictness,
             violation: None,
+            tolerated_violation: None,
             slowest_message_us: plan.latency.slow_max_us,
             hold_until: BTreeMap::new(),
             dead_holders: Vec::new(),
@@ -210,8 +221,8 @@ impl Simulation {
         self.schedule_plan();
         self.run_events();
 
-        let Self { trace, stats, violation, .. } = self;
-        Outcome { hash: trace.hash(), stats, violation, lines: trace.into_lines() }
+        let Self { trace, stats, violation, tolerated_violation, .. } = self;
+        Outcome { hash: trace.hash(), stats, violation, tolerated_violation, lines: trace.into_lines() }
     }
 
     /// Connects each process to its nodes, without any delay.
@@ -300,10 +311,13 @@ impl Simulation {
         Some(event)
     }
 
-    /// Records a violation, which ends the history after the current event.
+    /// Records a violation, which ends the history after the current event unless it is tolerated.
     pub(crate) fn violate(&mut self, invariant: &'static str, message: String) {
         self.trace.record(self.now, [99, 0, 0], || format!("{invariant}: {message}"));
-        self.violation.get_or_insert(Violation { invariant, message });
+
+        let is_tolerated = self.strictness.tolerates(invariant);
+        let first = if is_tolerated { &mut self.tolerated_violation } else { &mut self.violation };
+        first.get_or_insert(Violation { invariant, message });
     }
 
     /// Passes an event to its handler. If the receiving process is paused, or the event needs a JavaScript thread that
@@ -355,5 +369,41 @@ impl Simulation {
             }
             SimEvent::StartServer { server, data_loss } => self.start_server(server, data_loss),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a history that begins with violations of these invariants.
+    fn run_after_violating(invariants: &[&'static str], strictness: Strictness) -> Outcome {
+        let mut simulation = Simulation::new(generate_plan(0), strictness, Trace::new(false));
+        for invariant in invariants {
+            simulation.violate(invariant, String::new());
+        }
+        simulation.run()
+    }
+
+    fn name_of(violation: Option<Violation>) -> Option<&'static str> {
+        violation.map(|violation| violation.invariant)
+    }
+
+    #[test]
+    fn a_tolerated_violation_ends_a_strict_history_but_not_a_tolerant_one() {
+        for invariant in ["bounded_wait", "busy_means_rival", "succession"] {
+            let strict = run_after_violating(&[invariant], Strictness::Strict);
+            assert_eq!((name_of(strict.violation), name_of(strict.tolerated_violation)), (Some(invariant), None));
+
+            let tolerant = run_after_violating(&[invariant], Strictness::Tolerant);
+            assert_eq!((name_of(tolerant.violation), name_of(tolerant.tolerated_violation)), (None, Some(invariant)));
+            assert_eq!(tolerant.stats.events, run_seed(0, Strictness::Strict).stats.events);
+        }
+    }
+
+    #[test]
+    fn a_tolerated_violation_does_not_hide_a_second_holder() {
+        let outcome = run_after_violating(&["bounded_wait", "mutual_exclusion"], Strictness::Tolerant);
+        assert_eq!(name_of(outcome.violation), Some("mutual_exclusion"));
     }
 }
