@@ -103,6 +103,9 @@ pub(super) struct IntentBypass {
 
 impl Acquisition {
     /// Returns the keys whose intent locks the round that is about to begin bypasses.
+    ///
+    /// It also counts the turn, so call it once for each round. That must be before
+    /// `RemoteWait::on_round_begun`, which discards the offers.
     pub(super) fn choose_bypassed_keys(&mut self) -> KeyMask {
         let all_keys = self.keys.mask();
         if !self.params.mode.is_shared() || !self.remote.was_notified() {
