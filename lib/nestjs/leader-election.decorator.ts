@@ -39,7 +39,8 @@ export interface LeaderElectionOptions {
  *
  * The campaign begins when all `onApplicationBootstrap` hooks of the application have succeeded, and the term ends
  * before its first `onModuleDestroy` hook runs. To step down earlier, finish the current work and then call
- * `lock.release()`.
+ * `lock.release()`. quorlock cannot tell whether a leader is working, so release the lock, or throw from
+ * `onLeadershipAcquired`, when the work has ended or will not start.
  *
  * The term can end while your work is still starting, so the example may call `stop()` twice. Each call must close
  * whatever is open by then, so do not skip the second one with a flag. If your `start()` connects and then does not

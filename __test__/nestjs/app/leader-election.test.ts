@@ -143,6 +143,50 @@ test("when onLeadershipAcquired fails, the lock's signal aborts and another appl
   assert.doesNotMatch(logger.lines.join('\n'), /did not stop/)
 })
 
+test('a leader that does nothing keeps its term, silently, and an application without the provider never leads', async (t) => {
+  const nodes = memory()
+  const logger = new Recorder()
+  const api = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger })] })
+  assert.equal(await api.get(RedlockService).isLocked('lock:relay'), false)
+
+  const idle = (await startApp(t, Relay, nodes, logger)).get(Relay)
+  await waitFor(() => idle.lock)
+  const standby = await startApp(t, Relay, nodes, logger)
+  await waitFor(() => standby.get(RedlockService).stats().waiting === 1)
+
+  assert.deepEqual([idle.lock?.isHeld, standby.get(Relay).calls, logger.problems], [true, [], []])
+  assert.equal(api.get(RedlockService).stats().waiting, 0)
+})
+
+test('leaders that release the lock instead of working neither spin nor log, and let a worker take over', async (t) => {
+  @Injectable()
+  class Idle extends Relay {
+    override onLeadershipAcquired(lock: Lock) {
+      super.onLeadershipAcquired(lock)
+      return lock.release()
+    }
+  }
+
+  const nodes = memory()
+  const logger = new Recorder()
+  const began = performance.now()
+  const apps = await Promise.all([1, 2, 3].map(() => startApp(t, Idle, nodes, logger)))
+  const idlers = apps.map((app) => app.get(Idle))
+  const countCalls = (idle: Idle, hook: string) => idle.calls.filter((call) => call === hook).length
+  await waitFor(() => idlers.every((idle) => countCalls(idle, 'acquired') >= 2))
+
+  const worker = (await startApp(t, Relay, nodes, logger)).get(Relay)
+  await waitFor(() => worker.lock)
+  for (const app of apps) await app.close()
+
+  const maxTerms = 1 + Math.ceil((performance.now() - began) / 1000)
+  for (const idle of idlers) {
+    assert.ok(countCalls(idle, 'acquired') <= maxTerms, idle.calls.join())
+    assert.equal(countCalls(idle, 'lost'), countCalls(idle, 'acquired'))
+  }
+  assert.deepEqual([worker.calls, logger.problems], [['acquired'], []])
+})
+
 test('if a failed leader hangs in onLeadershipLost, its key stays taken after shutdownTimeout, and is freed when that hook ends', async (t) => {
   const cleanedUp = createDeferred()
   @Injectable()

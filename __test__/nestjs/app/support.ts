@@ -157,6 +157,10 @@ export class Recorder {
   debug(message: unknown, context?: unknown) {
     this.#add('debug', message, context)
   }
+  /** The warnings and errors. */
+  get problems() {
+    return this.lines.filter((line) => /^(warn|error) /.test(line))
+  }
   /** The lines about locks. An application may log others here. */
   get ours() {
     return this.lines.filter((line) => line.includes('[Redlock'))

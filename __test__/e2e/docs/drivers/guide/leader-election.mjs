@@ -4,7 +4,20 @@ import { PATIENT } from '../../../../helpers/timeouts.js'
 
 /** The test of the samples ends a driver that waits for too long. */
 async function until(condition) {
-  while (!condition()) await sleep(10)
+  while (!(await condition())) await sleep(10)
+}
+
+/** Starts two applications with the sample's listener, and records the orders and failed connections that they log. */
+async function startListeners(OrderListener, startApp) {
+  const orders = []
+  const refusedAt = []
+  const logger = {
+    log: (line, context) => context === OrderListener.name && orders.push(line),
+    warn: (line) => line.includes('not currently accepting connections') && refusedAt.push(performance.now()),
+    error: console.error,
+  }
+  const start = () => startApp({ providers: [OrderListener] }, { logger })
+  return { apps: [await start(), await start()], orders, refusedAt }
 }
 
 export default {
@@ -60,6 +73,53 @@ export default {
       return findTakeover() !== -1
     })
     assert.equal(steps[findTakeover() - 1].event, 'ended')
+  },
+
+  'src/order-listener.ts': async ({ OrderListener }, { startApp, require }) => {
+    const { Client } = require('pg')
+    const database = process.env.PGDATABASE
+    const [admin, shop] = [new Client({ database: 'postgres' }), new Client()]
+    await Promise.all([admin.connect(), shop.connect()])
+
+    const findListeners = async () => {
+      const query =
+        "SELECT pid FROM pg_stat_activity WHERE datname = $1 AND backend_type = 'client backend' AND pid <> $2"
+      return (await admin.query(query, [database, shop.processID])).rows.map(({ pid }) => pid)
+    }
+    const disconnectListeners = async () => {
+      for (const pid of await findListeners()) await admin.query('SELECT pg_terminate_backend($1)', [pid])
+    }
+
+    const { apps, orders, refusedAt } = await startListeners(OrderListener, startApp)
+    const sendUntilHeard = (order) =>
+      until(async () => {
+        await shop.query("SELECT pg_notify('orders', $1)", [order])
+        return orders.includes(order)
+      })
+    await sendUntilHeard('at the start')
+
+    await disconnectListeners()
+    await sendUntilHeard('after the server has ended the connection')
+
+    // A connection that falls silent emits no event.
+    const frozen = await findListeners()
+    for (const pid of frozen) process.kill(pid, 'SIGSTOP')
+    await sendUntilHeard('beside a silent connection')
+    for (const pid of frozen) process.kill(pid, 'SIGCONT')
+
+    await admin.query(`ALTER DATABASE ${database} ALLOW_CONNECTIONS false`)
+    await until(async () => {
+      await disconnectListeners()
+      return refusedAt.length >= 5
+    })
+    // One of the two applications has tried three times by now, with a pause of a second in between.
+    assert.ok(refusedAt[4] - refusedAt[0] > 1500, `the attempts were logged at ${refusedAt}`)
+
+    await admin.query(`ALTER DATABASE ${database} ALLOW_CONNECTIONS true`)
+    await sendUntilHeard('after the outage')
+
+    for (const app of apps) await app.close()
+    await until(async () => (await findListeners()).length === 0)
   },
 
   'relay.mjs': async ({ relayEvents }) => {
