@@ -124,6 +124,20 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       await assert.rejects(call, (error) => error === controller.signal.reason)
     })
 
+    test('a signal that has already aborted refuses a call whose key is free', async (t) => {
+      const { locks } = await open(t)
+      const key = uniqueKey()
+      const signal = AbortSignal.abort(new Error('enough'))
+      const isReason = (error) => error === signal.reason
+
+      await assert.rejects(locks.withLock(key, TTL, assert.fail, { signal }), isReason)
+      await assert.rejects(locks.tryWithLock(key, TTL, assert.fail, { signal }), isReason)
+      await assert.rejects(locks.acquire(key, TTL, { signal }), isReason)
+      await assert.rejects(locks.tryAcquire(key, TTL, { signal }), isReason)
+
+      assert.equal(await locks.withLock(key, TTL, () => 'undone'), 'undone')
+    })
+
     test('holdForTtl keeps the key taken after the callback, and the release message says so', async (t) => {
       const { locks, subject = locks } = await open(t)
       const key = uniqueKey()

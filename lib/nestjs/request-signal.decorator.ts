@@ -16,8 +16,8 @@ interface NodeResponse {
 
 /**
  * Gives a controller's method an `AbortSignal` that aborts when the response has ended or the client has disconnected.
- * Pass it on as the option `signal`, so that a request which nobody awaits any more stops waiting for its lock. It
- * works only for HTTP.
+ * Pass it on as the option `signal`, so that a request which nobody awaits any more stops waiting for its lock. Once
+ * aborted, it refuses even a free lock, so do not pass it to a call that undoes something. It works only for HTTP.
  *
  * @example
  * In a controller:

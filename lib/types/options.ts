@@ -244,6 +244,9 @@ export interface AcquireOptions {
   /**
    * Cancels the wait: when the signal aborts, the call rejects at once with `signal.reason`. It has no effect once the
    * lock has been acquired.
+   *
+   * A signal that has already aborted refuses the call even if the key is free, so pass none to a call that undoes
+   * something, such as one that gives reserved stock back.
    */
   signal?: AbortSignal | undefined
 

@@ -10,6 +10,7 @@ import {
   Controller,
   type ExecutionContext,
   type NestInterceptor,
+  Post,
   RequestTimeoutException,
   UseGuards,
   UseInterceptors,
@@ -21,7 +22,7 @@ import { FastifyAdapter } from '@nestjs/platform-fastify'
 import { RedlockModule, RedlockService, RequestSignal } from 'quorlock/nestjs'
 import { catchError, lastValueFrom, throwError, timeout } from 'rxjs'
 import { TicketsController } from './recipes/cancelled-request.js'
-import { failureOf, freePort, memory, moduleOf, Recorder, waitFor } from './support.js'
+import { createDeferred, failureOf, freePort, memory, moduleOf, Recorder, waitFor } from './support.js'
 
 /** After this time, a request is answered with 408. */
 let timeoutMs = 0
@@ -91,6 +92,46 @@ for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
     assert.equal(await (await order()).text(), 'bought')
     assert.equal(redlock.stats().acquired, 3, 'the client had gone before the method was reached')
     assert.deepEqual(logged.mock.calls, [])
+  })
+}
+
+for (const [passesSignal, expectedStock] of [
+  [false, 10],
+  [true, 9],
+] as const) {
+  const title = passesSignal ? 'is refused, silently, with the signal' : 'runs without a signal'
+
+  test(`after the client has left during its payment, the call that gives the stock back ${title}`, async (t) => {
+    const client = new AbortController()
+    const handled = createDeferred()
+    let stock = 10
+
+    @Controller()
+    class Checkout {
+      constructor(private readonly redlock: RedlockService) {}
+
+      @Post()
+      async buy(@RequestSignal() signal: AbortSignal) {
+        await this.redlock.withLock('lock:stock', 30_000, () => stock--, { signal })
+
+        client.abort()
+        await once(signal, 'abort')
+
+        const options = passesSignal ? { signal } : {}
+        await this.redlock.withLock('lock:stock', 30_000, () => stock++, options).finally(handled.resolve)
+      }
+    }
+
+    const logger = new Recorder()
+    const module = moduleOf({ imports: [RedlockModule.forRoot({ nodes: memory() })], controllers: [Checkout] })
+    const app = await NestFactory.create(module, { logger })
+    t.after(() => app.close())
+    await app.listen(0, '127.0.0.1')
+
+    await assert.rejects(fetch(await app.getUrl(), { method: 'POST', signal: client.signal }))
+    await handled.promise
+    await app.close()
+    assert.deepEqual([stock, logger.problems], [expectedStock, []])
   })
 }
 
