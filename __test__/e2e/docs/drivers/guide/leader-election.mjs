@@ -7,17 +7,17 @@ async function until(condition) {
   while (!(await condition())) await sleep(10)
 }
 
-/** Starts two applications with the sample's listener, and records the orders and failed connections that they log. */
+/** Starts two applications with the sample's listener, and records the orders and warnings that they log. */
 async function startListeners(OrderListener, startApp) {
   const orders = []
-  const refusedAt = []
+  const warnings = []
   const logger = {
     log: (line, context) => context === OrderListener.name && orders.push(line),
-    warn: (line) => line.includes('not currently accepting connections') && refusedAt.push(performance.now()),
+    warn: (line) => warnings.push({ line, at: performance.now() }),
     error: console.error,
   }
   const start = () => startApp({ providers: [OrderListener] }, { logger })
-  return { apps: [await start(), await start()], orders, refusedAt }
+  return { apps: [await start(), await start()], orders, warnings }
 }
 
 export default {
@@ -89,8 +89,14 @@ export default {
     const disconnectListeners = async () => {
       for (const pid of await findListeners()) await admin.query('SELECT pg_terminate_backend($1)', [pid])
     }
+    const whileListenersAreFrozen = async (action) => {
+      const pids = await findListeners()
+      for (const pid of pids) process.kill(pid, 'SIGSTOP')
+      await action()
+      for (const pid of pids) process.kill(pid, 'SIGCONT')
+    }
 
-    const { apps, orders, refusedAt } = await startListeners(OrderListener, startApp)
+    const { apps, orders, warnings } = await startListeners(OrderListener, startApp)
     const sendUntilHeard = (order) =>
       until(async () => {
         await shop.query("SELECT pg_notify('orders', $1)", [order])
@@ -102,23 +108,23 @@ export default {
     await sendUntilHeard('after the server has ended the connection')
 
     // A connection that falls silent emits no event.
-    const frozen = await findListeners()
-    for (const pid of frozen) process.kill(pid, 'SIGSTOP')
-    await sendUntilHeard('beside a silent connection')
-    for (const pid of frozen) process.kill(pid, 'SIGCONT')
+    await whileListenersAreFrozen(() => sendUntilHeard('beside a silent connection'))
 
+    const findRefusals = () => warnings.filter(({ line }) => line.includes('not currently accepting connections'))
     await admin.query(`ALTER DATABASE ${database} ALLOW_CONNECTIONS false`)
     await until(async () => {
       await disconnectListeners()
-      return refusedAt.length >= 5
+      return findRefusals().length >= 5
     })
     // One of the two applications has tried three times by now, with a pause of a second in between.
+    const refusedAt = findRefusals().map(({ at }) => at)
     assert.ok(refusedAt[4] - refusedAt[0] > 1500, `the attempts were logged at ${refusedAt}`)
 
     await admin.query(`ALTER DATABASE ${database} ALLOW_CONNECTIONS true`)
     await sendUntilHeard('after the outage')
 
-    for (const app of apps) await app.close()
+    await whileListenersAreFrozen(() => Promise.all(apps.map((app) => app.close())))
+    assert.doesNotMatch(warnings.map(({ line }) => line).join('\n'), /did not stop/)
     await until(async () => (await findListeners()).length === 0)
   },
 
