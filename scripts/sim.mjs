@@ -7,7 +7,8 @@
 // `--mutants` skips the mutants that `npm run model-check -- --mutants` covers.
 //
 // `--tolerate-rare` lets a range of seeds go on after rare violations of three invariants, and lists them. It is meant
-// for the nightly search: see `crates/sim/src/strictness.rs`.
+// for the nightly search: see `crates/sim/src/strictness.rs`. `--seed` stops at such a violation, so to replay a
+// history that breaks another invariant after it, use `--first 4711 --seeds 1 --tolerate-rare`.
 
 import { spawn, spawnSync } from 'node:child_process'
 import { randomInt } from 'node:crypto'

@@ -20,7 +20,7 @@ test('the simulator lists seeds only if it is asked to with --tolerate-rare', as
 
   const tolerant = await simulate('--first', '5', '--seeds', '10', '--tolerate-rare')
   assert.equal(tolerant.code, 0, tolerant.output)
-  assert.match(tolerant.output, /^listed seeds: 0; the search fails with more than 0$/m)
+  assert.match(tolerant.output, /^listed seeds: 0 \(the limit is 0\)$/m)
 })
 
 for (const option of ['--seed=1', '--mutants']) {

@@ -54,7 +54,7 @@ fn run_seeds(first: u64, count: u64, threads: u64, strictness: Strictness) -> Ex
     println!("{} locks were transferred and {} tickets redeemed", stats.transfers, stats.redemptions);
     if strictness == Strictness::Tolerant {
         let limit = max_tolerated_histories(count);
-        println!("listed seeds: {tolerated_histories}; the search fails with more than {limit}");
+        println!("listed seeds: {tolerated_histories} (the limit is {limit})");
     }
 
     if let Some((seed, violation)) = failure {
