@@ -1,10 +1,10 @@
 // `acquire()` and `tryAcquire()`, whose callers release the lock themselves.
 
 import { isContention } from '../errors/classes'
-import type { Lease } from '../lock/lease'
-import { type LockRequest, parseRequest, withWait } from '../options/options'
+import { Refusal } from '../lock/source'
+import { parseRequest } from '../options/options'
 import type { AcquireOptions, Lock, LockKey } from '../types'
-import { type CallContext, reportFailure, startTrace } from './context'
+import { type CallContext, reportFailure, startTrace, tryLock } from './context'
 
 export async function acquire(
   context: CallContext,
@@ -35,17 +35,17 @@ export async function tryAcquire(
   const trace = startTrace(context, request)
 
   try {
-    const lease = await (request.hasOwnWait ? context.source.acquire(request) : attemptOnce(context, request))
-    if (lease === null) trace?.skipped()
-    else trace?.granted(lease.lock)
-    return lease === null ? null : lease.lock
+    const result = await tryLock(context, request)
+    if (result instanceof Refusal) {
+      trace?.skipped(result.attempts, result.holderId)
+      return null
+    }
+
+    trace?.granted(result.lock)
+    return result.lock
   } catch (error) {
     reportFailure(context, request, trace, error)
     if (isContention(error)) return null
     throw error
   }
-}
-
-function attemptOnce({ source, settings }: CallContext, request: LockRequest): Promise<Lease | null> {
-  return source.tryAcquire?.(request) ?? source.acquire(withWait(request, settings, 0))
 }

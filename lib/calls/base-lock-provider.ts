@@ -186,8 +186,11 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /**
-   * Like {@link Redlock.acquire}, but resolves with `null` if another call holds the lock or the votes were split. It
-   * gives up at once, unless this call has a `wait` or `retryCount` of its own.
+   * Like {@link Redlock.acquire}, but resolves with `null` if another call holds the lock. It does not wait for the
+   * holder, unless this call has a `wait` or `retryCount` of its own.
+   *
+   * After a split vote, it keeps trying as {@link Redlock.tryWithLock} does, but in an outage it rejects after one
+   * attempt.
    *
    * @example
    * ```ts
@@ -205,7 +208,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param ttl How long the nodes keep the lock, in milliseconds, from 10 to `maxTtl`.
    * @param options The same options as for `acquire`, except for `ticket`.
    * @throws {LockContendedError} Only if the key holds something other than a lock.
-   * @throws {QuorumUnavailableError} If too few nodes could vote in time.
+   * @throws {QuorumUnavailableError} If too few nodes could vote in time, or if the votes stayed split.
    * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
    * @throws `options.signal.reason`, as soon as the signal aborts the wait.
    */

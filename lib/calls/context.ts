@@ -1,10 +1,17 @@
-// What all calls share: the parts of their instance, and the way in which they report their outcome.
+// What all calls share: the parts of their instance, how a try-lock asks, and how they report their outcome.
 
-import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
+import {
+  getHolderId,
+  isContention,
+  LockContendedError,
+  QuorumUnavailableError,
+  RedlockClosedError,
+} from '../errors/classes'
 import { AcquireTrace, channels } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
-import type { LockSource } from '../lock/source'
-import { expectsContention, type LockRequest, type Settings } from '../options/options'
+import type { Lease } from '../lock/lease'
+import type { LockSource, Refusal } from '../lock/source'
+import { expectsContention, type LockRequest, type Settings, withWait } from '../options/options'
 import { ServedByBatch } from './batch'
 
 /** What an instance is made of. A `Redlock`, a `FallbackLock` and a `PostgresLockProvider` differ in their source. */
@@ -12,6 +19,12 @@ export interface CallContext {
   readonly settings: Settings
   readonly source: LockSource
   readonly emitter: Emitter
+}
+
+/** Asks for the lock of a try-lock, which waits for a holder only if the call has a wait of its own. */
+export function tryLock({ source, settings }: CallContext, request: LockRequest): Promise<Lease | Refusal> {
+  if (request.hasOwnWait) return source.acquire(request)
+  return source.tryAcquire?.(request) ?? source.acquire(withWait(request, settings, 0))
 }
 
 /** Returns null unless somebody has subscribed. */
@@ -31,7 +44,7 @@ export function reportFailure(
   const abortReason = request.signal?.reason
 
   if (abortReason instanceof ServedByBatch) trace?.granted(abortReason.lock)
-  else if (isExpected && isContention(error)) trace?.skipped(error)
+  else if (isExpected && isContention(error)) trace?.skipped(error.attempts, getHolderId(error))
   else trace?.failed(error, request.signal)
 
   const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError

@@ -7,11 +7,11 @@ import { isContention } from '../errors/classes'
 import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
 import type { Lease } from '../lock/lease'
-import type { LockCallback } from '../lock/source'
+import { type LockCallback, Refusal } from '../lock/source'
 import { DEFAULT_HOLD_OPTIONS, getRetryPeriodMs, type LockRequest, parseRequest, withWait } from '../options/options'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
-import { type CallContext, reportFailure, startTrace } from './context'
+import { type CallContext, reportFailure, startTrace, tryLock } from './context'
 import { withDeferredRelease } from './defer-release'
 
 /** Only `tryWithLock` can resolve with undefined in place of the callback's result. */
@@ -45,7 +45,7 @@ export function withLock<T>(
  * lock with `guardedTtl`.
  */
 export async function claim(context: CallContext, key: string, ttl: number, guardedTtl: number): Promise<boolean> {
-  const options = { hasOwnWait: false, retry: null, signal: null, renew: false }
+  const options = { hasOwnWait: false, needsVerdict: true, retry: null, signal: null, renew: false }
   const holdOptions = { ...DEFAULT_HOLD_OPTIONS, holdForTtl: true }
   const request: LockRequest = { method: 'tryWithLock', key, keys: null, ttl, guardedTtl, ...options, holdOptions }
 
@@ -69,16 +69,20 @@ export async function runWithLock<T>(
   const startedAt = settings.clock.now()
 
   const isSkippable = request.method === 'tryWithLock'
-  const attempt = isSkippable && !request.hasOwnWait ? withWait(request, settings, 0) : request
 
   let lease: Lease
   try {
-    lease = await source.acquire(attempt)
+    const result = await (isSkippable ? tryLock(context, request) : source.acquire(request))
+    if (result instanceof Refusal) {
+      trace?.skipped(result.attempts, result.holderId)
+      return undefined
+    }
 
+    lease = result
     let attempts = 0
     while (!lease.isHeld || request.signal?.aborted === true) {
       attempts += lease.lock.attempts
-      lease = await replaceStaleLease(context, attempt, lease, { startedAt, attempts })
+      lease = await replaceStaleLease(context, request, lease, { startedAt, attempts })
     }
   } catch (error) {
     reportFailure(context, request, trace, error)
@@ -105,8 +109,10 @@ async function replaceStaleLease(
   if (request.holdOptions.ticket !== undefined) throw ticketWastedError(key, attempts)
 
   // Nobody else is known to do the work, so `tryWithLock` keeps trying beyond its wait, as it does after a split vote.
-  const overtimeMs = method === 'tryWithLock' ? getRetryPeriodMs(request, settings) : 0
-  const remainingMs = Math.floor((request.retry ?? settings.retry).wait - (settings.clock.now() - startedAt))
+  const isSkippable = method === 'tryWithLock'
+  const overtimeMs = isSkippable ? getRetryPeriodMs(request, settings) : 0
+  const waitMs = isSkippable && !request.hasOwnWait ? 0 : (request.retry ?? settings.retry).wait
+  const remainingMs = Math.floor(waitMs - (settings.clock.now() - startedAt))
   if (remainingMs + overtimeMs <= 0) throw lostBeforeUseError(key, attempts)
 
   return source.acquire(withWait(request, settings, Math.max(0, remainingMs)))

@@ -5,7 +5,7 @@ import type { AbortSignalLike, AbortSubscriber } from '../runtime/abort-listener
 import type { LockKey } from '../types'
 import type { ResolverOwner, Settle } from './resolvers'
 
-/** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with null. */
+/** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with a `Refusal`. */
 export type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
 
 /** What a call was trying to do, as error messages put it. */

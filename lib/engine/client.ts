@@ -9,9 +9,10 @@ import { AcquireFlag, Field, type LossCode, RecordKind, type ReleaseCode } from 
 import { rejectWithAsyncStack } from '../errors/classes'
 import { closedError, panicError, resetError, startupError, wrongTicketError } from '../errors/messages'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
-import { decodeVotes, NO_VOTES } from '../errors/votes'
+import { decodeHolder, decodeVotes, NO_VOTES } from '../errors/votes'
 import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
+import { Refusal } from '../lock/source'
 import { warnOfSuspiciousKey } from '../lock/suspicious-key'
 import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
@@ -134,7 +135,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this.#requestLock('acquire', request)
   }
 
-  tryAcquire(request: LockRequest): Promise<NativeLease | null> {
+  tryAcquire(request: LockRequest): Promise<NativeLease | Refusal> {
     return this.#requestLock('try', request)
   }
 
@@ -196,22 +197,25 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   /**
-   * Queues an acquire in the addon, and returns its slot. Passing objects to native code is slow, so the usual call
-   * for one key has a function of its own, which takes only numbers and the key.
+   * Queues an acquire in the addon, and returns its slot. Passing objects to native code is slow, so the usual calls
+   * for one key have functions of their own, which take only numbers and the key.
    */
   #sendAcquire(kind: CallKind, request: LockRequest): number {
     const { key, keys, ttl, retry, renew, guardedTtl, isLeadership, holdOptions } = request
     const { holdForTtl, shared, limit, maxHold, ticket } = holdOptions
-    const overtime = request.method === 'tryWithLock' ? getOvertime(request, this.settings) : undefined
+    const overtime = request.needsVerdict ? getOvertime(request, this.settings) : undefined
     const flags =
       (renew ? AcquireFlag.Renew : 0) +
       (kind === 'try' ? AcquireFlag.NoWait : 0) +
       (holdForTtl ? AcquireFlag.HoldForTtl : 0) +
       (shared ? AcquireFlag.Shared : 0)
 
-    const needsConfig = limit > 1 || maxHold !== undefined || ticket !== undefined || overtime !== undefined
+    const needsConfig = limit > 1 || maxHold !== undefined || ticket !== undefined || guardedTtl !== undefined
     if (typeof key === 'string' && !needsConfig && (retry === null || isPlainWait(retry, this.settings.retry))) {
-      return this.#native.acquire(this.#id, key, ttl, flags, retry?.wait)
+      if (overtime === undefined) return this.#native.acquire(this.#id, key, ttl, flags, retry?.wait)
+
+      const { undecided, outage } = overtime
+      return this.#native.acquireWithOvertime(this.#id, key, ttl, flags, retry?.wait, undecided, outage)
     }
 
     // The addon treats an undefined property as an absent one.
@@ -448,7 +452,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
     if (kind === RecordKind.Contended && call.kind === 'try' && !detail.foreign) {
-      call.resolve(null)
+      call.resolve(new Refusal(detail.attempts, decodeHolder(detail.holder)?.holder))
     } else if (kind === RecordKind.Connected) {
       call.resolve(undefined)
     } else if (kind === RecordKind.Inspected) {
@@ -621,10 +625,11 @@ function isPlainWait({ outageWait, retries, retryDelay }: RetryPolicy, instance:
   return outageWait === undefined && retries === undefined && retryDelay === instance.retryDelay
 }
 
-/** A call with a wait of its own has already spent that on any outage. */
+/** Only `tryWithLock` sits out an outage in overtime, unless it has already spent a wait of its own on that. */
 function getOvertime(request: LockRequest, settings: Settings): binding.OvertimeConfig {
   const periodMs = getRetryPeriodMs(request, settings)
-  return { undecided: periodMs, outage: request.hasOwnWait ? 0 : periodMs }
+  const waitsForNodes = request.method === 'tryWithLock' && !request.hasOwnWait
+  return { undecided: periodMs, outage: waitsForNodes ? periodMs : 0 }
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import type { Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
-import type { LockSource } from '../lock/source'
+import type { LockSource, Refusal } from '../lock/source'
 import type { LockRequest } from '../options/options'
 import type { HeldLock, Inspection, LockKey, Stats } from '../types'
 
@@ -13,7 +13,7 @@ export interface RedisSource extends LockSource {
 
   getPartition(key: LockKey): Partition
 
-  tryAcquire(request: LockRequest): Promise<Lease | null>
+  tryAcquire(request: LockRequest): Promise<Lease | Refusal>
 
   /** Resolves once a quorum of the nodes is ready to grant locks, in every partition. */
   connect(timeoutMs: number): Promise<void>

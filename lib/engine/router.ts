@@ -4,6 +4,7 @@
 
 import type { Emitter } from '../events/emitter'
 import type { Lease } from '../lock/lease'
+import type { Refusal } from '../lock/source'
 import { getPartitionSettings, type LockRequest, type Settings } from '../options/options'
 import { getPartition } from '../storage/partitions'
 import type { CloseOptions, HeldLock, Inspection, LockKey, Stats } from '../types'
@@ -43,7 +44,7 @@ export class Router implements RedisSource {
     return this.getPartition(request.key).acquire(request)
   }
 
-  tryAcquire(request: LockRequest): Promise<Lease | null> {
+  tryAcquire(request: LockRequest): Promise<Lease | Refusal> {
     return this.getPartition(request.key).tryAcquire(request)
   }
 

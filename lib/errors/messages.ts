@@ -235,7 +235,7 @@ export function notInTimeError(key: LockKey, { attempts, votes }: FailureDetails
   return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
 }
 
-/** Some nodes have refused, but too few for `tryWithLock` to skip its work, or for a ticket to count as lost. */
+/** Some nodes have refused, but too few for a try-lock to skip its work, or for a ticket to count as lost. */
 export function undecidedError(key: LockKey, details: FailureDetails, hasTicket: boolean): QuorumUnavailableError {
   const { attempts, hasYoungVoters, votes } = details
   const conclusion = hasTicket ? 'so the ticket may still be good' : 'and no quorum has named a holder'

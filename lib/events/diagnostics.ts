@@ -4,7 +4,7 @@
 // Callers check `hasSubscribers` first, so nothing here runs unless somebody has subscribed.
 
 import { type Channel, channel } from 'node:diagnostics_channel'
-import { getHolderId, isLockError, type LockError } from '../errors/classes'
+import { getHolderId, isLockError } from '../errors/classes'
 import { RESERVED_INFIX } from '../options/keys'
 import type { AbortSignalLike } from '../runtime/abort-listeners'
 import { now } from '../runtime/clock'
@@ -51,22 +51,20 @@ export class AcquireTrace {
     this.#publish('acquired', { attempts, degraded, id })
   }
 
-  /** @param refusal absent if the call made a single attempt, and got no error for it */
-  skipped(refusal?: LockError): void {
-    if (refusal === undefined) this.#publish('skipped', { attempts: 1 })
-    else this.#publishRefusal('skipped', refusal)
+  skipped(attempts: number, holderId: string | undefined): void {
+    this.#publishRefusal('skipped', attempts, holderId)
   }
 
   failed(error: unknown, signal: AbortSignalLike | null): void {
     const outcome = classifyFailure(error, signal)
 
     if (outcome === 'aborted' || outcome === 'closed') this.#publish(outcome, { attempts: undefined })
-    else if (outcome !== undefined && isLockError(error)) this.#publishRefusal(outcome, error)
+    else if (outcome !== undefined && isLockError(error))
+      this.#publishRefusal(outcome, error.attempts, getHolderId(error))
   }
 
-  #publishRefusal(outcome: AcquireOutcome, error: LockError): void {
-    const holder = getHolderId(error)
-    this.#publish(outcome, { attempts: error.attempts, ...(holder !== undefined && { holder }) })
+  #publishRefusal(outcome: AcquireOutcome, attempts: number, holder: string | undefined): void {
+    this.#publish(outcome, { attempts, ...(holder !== undefined && { holder }) })
   }
 
   #publish(outcome: AcquireOutcome, details: Pick<AcquireMessage, 'attempts'> & Partial<AcquireMessage>): void {

@@ -9,9 +9,9 @@
 
 import type { BaseLockProvider } from '../calls/base-lock-provider'
 import type { RedisSource } from '../engine/redis-source'
-import { isContention, isLockError, isOutage, type LockContendedError, QuorumUnavailableError } from '../errors/classes'
+import { isContention, isLockError, isOutage, type LockError, QuorumUnavailableError } from '../errors/classes'
 import { closedError, fallbackFailedError } from '../errors/messages'
-import { countLiveNodes } from '../errors/votes'
+import { countLiveNodes, countVotes } from '../errors/votes'
 import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource } from '../lock/source'
@@ -125,7 +125,7 @@ export class FallbackSource implements LockSource {
       } catch (error) {
         if (!isContention(error) && !(error instanceof QuorumUnavailableError)) throw error
 
-        const isHeld = isContention(error) && this.#provesHolder(request, error)
+        const isHeld = this.#mayBeHeld(request, error)
         if (isHeld && this.#getRemainingMs(deadline) === 0) throw error
 
         this.#failedProbeCount += 1
@@ -135,11 +135,15 @@ export class FallbackSource implements LockSource {
   }
 
   /**
-   * Whether the nodes have reported a holder. It takes a quorum of votes, since the process may have refused the call
-   * by itself, behind another probe. `tryWithLock` has already checked that.
+   * Whether the nodes have refused the call. It takes a quorum of votes, since the process may have refused the call by
+   * itself, behind another probe. A call that needs a verdict has already checked that, and if its votes have stayed
+   * split, the holder's other key may be on the node that is out.
    */
-  #provesHolder({ method }: LockRequest, { votes }: LockContendedError): boolean {
-    return method === 'tryWithLock' || countLiveNodes(votes) >= this.#settings.native.quorum
+  #mayBeHeld({ needsVerdict }: LockRequest, error: LockError): boolean {
+    const hasQuorumVoted = countLiveNodes(error.votes) >= this.#settings.native.quorum
+    if (isContention(error)) return needsVerdict || hasQuorumVoted
+
+    return !isOutage(error) && hasQuorumVoted && countVotes(error.votes, 'refused') > 0
   }
 
   // The Redlock and the fallback may have calls of their own, such as elections, so these three go through the
@@ -213,12 +217,12 @@ export class FallbackSource implements LockSource {
    * example, a sharded one cannot lock keys of different groups together.
    */
   #toFallbackRequest(request: LockRequest): LockRequest {
-    const { key, ttl, renew, signal, holdOptions } = request
+    const { key, ttl, renew, signal, needsVerdict, holdOptions } = request
     const options = { wait: this.#getWait(request), renew, shared: holdOptions.shared }
     const parsed = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
 
     const maxHold = this.#fallbackRedlock === undefined ? undefined : holdOptions.maxHold
-    return { ...parsed, signal, holdOptions: { ...holdOptions, maxHold } }
+    return { ...parsed, signal, needsVerdict, holdOptions: { ...holdOptions, maxHold } }
   }
 
   #getWait({ retry }: LockRequest): number {

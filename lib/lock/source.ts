@@ -20,8 +20,8 @@ export interface LockSource {
    */
   acquire(request: LockRequest): Promise<Lease>
 
-  /** A shortcut for a single attempt. It resolves with null if others hold the lock, which saves creating an error. */
-  tryAcquire?(request: LockRequest): Promise<Lease | null>
+  /** A shortcut for a call that does not wait for a holder. A refusal is no error here, which is much cheaper. */
+  tryAcquire?(request: LockRequest): Promise<Lease | Refusal>
 
   /** Lets waiting and future requests wait for at most `limitMs` more. See wait-limit.ts. */
   limitWaits(limitMs: number): void
@@ -31,6 +31,18 @@ export interface LockSource {
 
   /** Gives the holders time to finish, and then ends their locks. It is called once, after `drain()`. */
   close(options: CloseOptions): Promise<void>
+}
+
+/** Somebody else holds the lock. */
+export class Refusal {
+  readonly attempts: number
+  /** The id of the lock that was in the way, if it is known. */
+  readonly holderId: string | undefined
+
+  constructor(attempts: number, holderId: string | undefined) {
+    this.attempts = attempts
+    this.holderId = holderId
+  }
 }
 
 export type LockCallback<T> = (lock: Lock) => T | PromiseLike<T>

@@ -231,11 +231,11 @@ export interface DistributedLock extends AsyncDisposable {
    * if (!(await lock.tryAcquire(2000))) throw new Error('The report is already being sent.')
    * ```
    *
-   * @param timeout How long to wait, in milliseconds, from 0 to 2^31 - 1. The default, 0, makes a single attempt.
+   * @param timeout How long to wait for a holder, in milliseconds, from 0 to 2^31 - 1. The default is 0.
    * @param options A `signal` that cancels the wait.
    * @throws {LockContendedError} If this object already holds the lock or is acquiring it, or if the key holds
    * something other than a lock.
-   * @throws {QuorumUnavailableError} If too few nodes could vote in time.
+   * @throws {QuorumUnavailableError} If too few nodes could vote in time, or if the votes stayed split.
    * @throws {RedlockClosedError} If the provider has been closed.
    * @throws `options.signal.reason`, if the signal aborts the wait.
    */

@@ -213,9 +213,12 @@ export interface AcquireOptions {
    * up, or a busy key may not recover from a burst. See docs/guide/waiting.md#stay-below-the-clients-timeout.
    *
    * The wait includes the time it takes to connect, but not the second in which freshly started servers grant no locks.
-   * With `0`, the call makes a single attempt, for which it waits up to `connectTimeout` for the connections. If the
+   * With `0`, the call does not wait for a holder, but it waits up to `connectTimeout` for the connections. If the
    * nodes are too slow to take more attempts at the same time, it also waits for those that are under way or queued
    * before it, which can take many round trips in a burst.
+   *
+   * Below 50 ms, a call that is refused although no quorum names a holder, as after a split vote, keeps trying for up
+   * to a second more.
    *
    * @default the instance's `wait`, which is 25000 while others hold the lock, and 6550 while too few nodes can vote
    */
@@ -226,7 +229,8 @@ export interface AcquireOptions {
    * a call that is in a node's queue keeps waiting until its timeout.
    *
    * Without `wait`, this also sets the timeout, to the sum of that many retry delays. For example, 10 delays that start
-   * at 50 ms add up to 6,550 ms.
+   * at 50 ms add up to 6,550 ms. With `0`, any call but `tryWithLock` makes a single attempt, so it can be refused
+   * after a split vote although nobody holds the lock.
    *
    * @default the instance's `retryCount`, which is unlimited
    */
@@ -280,7 +284,7 @@ export interface AcquireOptions {
   /**
    * Acquires a shared (read) lock, which any number of calls can hold together. A call without this option is
    * exclusive, and waits for all of them. Once such a writer is waiting, new readers queue behind it, so a reader that
-   * makes only one attempt can be refused although only readers hold the key.
+   * does not wait can be refused although only readers hold the key.
    *
    * If a writer waits behind a reader of its own process, other processes only learn of it once that reader is done.
    * And a writer with several keys waits for one at a time while readers can get the others, so it may wait several

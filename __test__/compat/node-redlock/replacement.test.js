@@ -9,6 +9,7 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
 const { loadPeer } = require('../../../testbed/peers')
+const { startCluster } = require('../../faults/fault')
 const { connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { startOneShard } = require('../../helpers/topologies')
@@ -184,4 +185,13 @@ test('the signal of using() stays silent at the release, as that of redlock does
     const signal = await new Library(clients).using([uniqueKey()], TTL, async (signal) => signal)
     assert.equal(signal.aborted, false)
   }
+})
+
+test('acquire() takes split votes for a taken lock once its retries are used up', async (t) => {
+  const three = await startCluster(t)
+  const clients = await connectIoredis(t, three.urls)
+  await Promise.all(['a', 'b'].map((holder, i) => clients[i].set('key', holder, 'PX', TTL)))
+
+  const { cause } = await new Redlock(clients, { retryCount: 0 }).acquire(['key'], TTL).catch((error) => error)
+  assert.deepEqual([cause.code, cause.attempts], ['ERR_LOCK_CONTENDED', 1])
 })

@@ -142,7 +142,7 @@ async function claimTick(redlock: ProvidedRedlock, job: Job, { dueAt, nextDueAt 
     const isWon = await control.claim(`${key}${TICK_INFIX}${dueAt}`, claimTtl, ttl)
     if (isWon && Date.now() < dueAt + claimTtl - MAX_CLOCK_SKEW_MS) return 'won'
 
-    trace?.skipped()
+    trace?.skipped(1, undefined)
     return isWon ? 'too late' : 'lost'
   } catch (error) {
     if (redlock.hasFallback === true && isOutage(error)) return 'impossible'

@@ -210,7 +210,9 @@ export class Redlock extends EventEmitter {
       if (isAcquired) return result as T
 
       const wait = Math.max(0, Math.min(Math.floor(deadlineMs - performance.now()), LONGEST_MS))
-      return await quorlock.withLock(key, durationMs, run, { ...options, wait })
+      // Once its retries are used up, redlock does not try again after a split vote.
+      const retries = wait === 0 ? { retryCount: 0 } : { wait }
+      return await quorlock.withLock(key, durationMs, run, { ...options, ...retries })
     } catch (error) {
       if (isAcquired) throw error
 
