@@ -178,6 +178,16 @@ test('tryAcquire() needs one attempt for a held key with one server down, and fo
   await assert.rejects(redlock.tryAcquire(key, TTL), { code: 'ERR_QUORUM_UNAVAILABLE', attempts: 1 })
 })
 
+test('tryAcquire() resolves with null if the server that is down had the other copy of a lock', async (t) => {
+  const cluster = await startCluster(t)
+  const redlock = await connectAllNodes(t, cluster.urls)
+  const key = uniqueKey()
+  await lockByHand(cluster.servers.slice(0, 2), key)
+
+  await cluster.servers[0].stop()
+  assert.equal(await redlock.tryAcquire(key, TTL), null)
+})
+
 test('tryAcquire() tries again if its grant has expired while the event loop was blocked', async (t) => {
   const redlock = await connectAllNodes(t, 'memory:expired-grant')
   const trying = redlock.tryAcquire(uniqueKey(), 100)

@@ -14,7 +14,7 @@ import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
 import { Refusal } from '../lock/source'
 import { warnOfSuspiciousKey } from '../lock/suspicious-key'
-import { getRetryPeriodMs, type LockRequest, type RetryPolicy, type Settings } from '../options/options'
+import type { LockRequest, RetryPolicy, Settings } from '../options/options'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
@@ -40,6 +40,7 @@ import { watchExit } from './exit'
 import { awaitInspections, type PendingInspection } from './health-check'
 import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
+import { getNextStage, getOvertime, isStillBlocked } from './overtime'
 import type { RedisSource } from './redis-source'
 import { createPromise } from './resolvers'
 import { Slots } from './slots'
@@ -80,6 +81,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   readonly #handleReport: (report: Report) => void
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
+  /** How many stages of overtime the engine has counted as timed out, although their calls went on. */
+  #continuedCount = 0
 
   constructor(settings: Settings, emitter: Emitter, nodeListener: NodeListener = new NodeAnnouncer(emitter)) {
     const { native, completionQueue } = openCompletionQueue()
@@ -167,7 +170,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   stats(): Stats {
-    return this.#finalStats ?? decodeStats(this.#nativeClient.stats(), this)
+    if (this.#finalStats !== null) return this.#finalStats
+
+    const stats = decodeStats(this.#nativeClient.stats(), this)
+    stats.timedOut -= this.#continuedCount
+    return stats
   }
 
   heldLocks(): HeldLock[] {
@@ -447,7 +454,27 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (call === undefined || call.abandoned) return
 
     stopListeningForAbort(call)
-    this.#settleCall(call, kind, detail)
+    const { request } = call
+    const earlierAttempts = request?.earlierStages?.attempts ?? 0
+    const total = earlierAttempts === 0 ? detail : { ...detail, attempts: earlierAttempts + detail.attempts }
+
+    const lacksVerdict = kind === RecordKind.Undecided || kind === RecordKind.TimedOut
+    if (lacksVerdict && request !== null && !detail.foreign) this.#finishStage(call, request, kind, total)
+    else this.#settleCall(call, kind, total)
+  }
+
+  /** Handles a call that has ended without a verdict, and may have a further stage of overtime. */
+  #finishStage(call: Call, request: LockRequest, kind: FailureKind, detail: binding.CallDetail): void {
+    const nextStage = getNextStage(request, this.settings, detail)
+
+    if (isStillBlocked(request, detail)) {
+      this.#settleCall(call, RecordKind.Contended, detail)
+    } else if (nextStage === null) {
+      this.#settleCall(call, kind, detail)
+    } else {
+      this.#continuedCount += 1
+      call.resolve(this.#requestLock(call.kind === 'try' ? 'try' : 'acquire', nextStage))
+    }
   }
 
   #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
@@ -623,13 +650,6 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 /** Whether a call's policy consists of nothing but its `wait` and the delays of its instance. */
 function isPlainWait({ outageWait, retries, retryDelay }: RetryPolicy, instance: RetryPolicy): boolean {
   return outageWait === undefined && retries === undefined && retryDelay === instance.retryDelay
-}
-
-/** Only `tryWithLock` sits out an outage in overtime, unless it has already spent a wait of its own on that. */
-function getOvertime(request: LockRequest, settings: Settings): binding.OvertimeConfig {
-  const periodMs = getRetryPeriodMs(request, settings)
-  const waitsForNodes = request.method === 'tryWithLock' && !request.hasOwnWait
-  return { undecided: periodMs, outage: waitsForNodes ? periodMs : 0 }
 }
 
 /**

@@ -48,7 +48,8 @@ export class NativeLease extends Lease implements ResolverOwner {
   /** The record of the grant starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
   constructor(client: NativeLeaseIssuer, request: LockRequest, fields: Int32Array, offset: number) {
     const token = client.settings.native.fencing ? readToken(fields, offset) : undefined
-    super(client, request, fields[offset + Field.Ttl] as number, fields[offset + Field.Code] as number, token)
+    const attempts = (request.earlierStages?.attempts ?? 0) + (fields[offset + Field.Code] as number)
+    super(client, request, fields[offset + Field.Ttl] as number, attempts, token)
 
     this.slot = fields[offset + Field.Slot] as number
     this.permit = fields[offset + Field.Permit] as number

@@ -191,7 +191,7 @@ test('a call waits for a holder on refusing nodes that have recovered, and does 
 test('a call does not fall back from refusing nodes that have recovered, if their votes stay split', async (t) => {
   const { redlock, healthy, full, setMaxMemory } = await fallBackFromFullServers(t)
   await setMaxMemory('0')
-  await lockByHand([healthy, full[0]], 'lock:busy')
+  await Promise.all(full.map((server, i) => server.command('SET', 'lock:busy', `holder ${i}`, 'PX', 60_000)))
   await healthy.stop()
   await assert.rejects(redlock.tryAcquire('lock:busy', 20_000, { wait: 0 }), /the votes were split/)
 })
