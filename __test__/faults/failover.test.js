@@ -494,7 +494,9 @@ describe('locking on a Redis Cluster', SIDE_BY_SIDE, () => {
     for (const { url } of [servers[0], servers[3]]) {
       const redlock = createRedlock(t, url)
       await waitFor(() => stateOf(redlock, 0) !== 'connecting', { what: 'the node has been tried' })
-      await assert.rejects(redlock.connect({ timeout: 1000 }), /give keyPrefix a hash tag, as in keyPrefix: '{locks}:'/)
+      await assert.rejects(redlock.connect({ timeout: 1000 }), {
+        detail: /give keyPrefix a hash tag, as in keyPrefix: '{locks}:'/,
+      })
     }
   })
 

@@ -178,12 +178,13 @@ async function assertUnavailable(call, { code, message }, faulty) {
   assert.ok(ms < MAX_CALL_MS, `it took ${ms} ms to say so`)
   const names = faulty.map(({ name }) => name)
   const votes = error.votes.filter((vote) => names.includes(vote.node))
-  assert.ok(votes.length >= Math.min(2, faulty.length), error.message)
+  assert.ok(votes.length >= Math.min(2, faulty.length), error.detail)
   for (const vote of votes) {
-    assert.equal(vote.vote, 'faulted', error.message)
+    assert.equal(vote.vote, 'faulted', error.detail)
     if (code) assert.ok([code].flat().includes(vote.code), `${vote.code} (${vote.message}) is not ${code}`)
     if (message) assert.match(vote.message, message)
-    assert.ok(error.message.includes(vote.node) && error.message.includes(vote.code), error.message)
+    assert.ok(error.detail.includes(vote.node) && error.detail.includes(vote.code), error.detail)
+    assert.ok(error.message.includes(vote.code) && !error.message.includes(vote.node), error.message)
   }
   return error
 }

@@ -37,7 +37,7 @@ describe('servers that may not vote', SIDE_BY_SIDE, () => {
       const urls = urlsOf(await startServer(t))
       const { error } = await measureCall(() => createRedlock(t, urls).acquire(uniqueKey(), 5000, { wait: 0 }))
       assert.equal(error?.code, 'ERR_QUORUM_UNAVAILABLE')
-      assert.equal(error.votes.filter((vote) => vote.code === 'DUPLICATE').length, urls.length - 1, error.message)
+      assert.equal(error.votes.filter((vote) => vote.code === 'DUPLICATE').length, urls.length - 1, error.detail)
     })
   }
 

@@ -211,7 +211,7 @@ test('a server that is not part of a cluster grants no locks, and the error says
   t.after(() => server.stop())
   const redlock = createRedlock(t, server.url)
 
-  await assert.rejects(redlock.acquire('key', TTL, { wait: 0 }), /sharded: true needs a Redis Cluster/)
+  await assert.rejects(redlock.acquire('key', TTL, { wait: 0 }), { detail: /sharded: true needs a Redis Cluster/ })
   assert.equal(redlock.stats().nodes.length, 1)
 })
 

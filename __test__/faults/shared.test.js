@@ -65,9 +65,8 @@ test('when a waiting writer blocks a nested shared lock, the error says that thi
     await waitForIntentLock(key)
     await redlock.withLock(key, TTL, assert.fail, { shared: true, wait: 0 })
   }
-  await assert.rejects(
-    redlock.withLock(key, TTL, outer, SHARED),
-    /: shared by .*\. This process is one of the holders /,
-  )
+  await assert.rejects(redlock.withLock(key, TTL, outer, SHARED), {
+    detail: /: shared by .*\. This process is one of the holders /,
+  })
   await withTimeout(SOON, between, 'the call between them')
 })

@@ -164,9 +164,9 @@ describe('a lock in transit', { concurrency: 3 }, () => {
     await waitUntilOnAllNodes(cluster, lock.key)
     await cluster.all('CONFIG', 'SET', 'maxmemory', 1)
 
-    const { message, votes } = await lock.transfer(EXPIRES_IN).then(assert.fail, (error) => error)
+    const { detail, votes } = await lock.transfer(EXPIRES_IN).then(assert.fail, (error) => error)
 
-    assert.match(message, /too few nodes confirmed.*OOM/)
+    assert.match(detail, /too few nodes confirmed.*OOM/)
     assert.deepEqual(
       votes.map(({ code }) => code),
       ['OOM', 'OOM', 'OOM'],

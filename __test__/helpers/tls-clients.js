@@ -20,7 +20,7 @@ async function tryBothClients(node) {
     const locks = redlock.withLock(`trust:${Math.random()}`, 10_000, () => true, { wait: 0 })
     return { ioredis, quorlock: await locks.finally(() => redlock.close()) }
   } catch (error) {
-    return { ioredis, quorlock: error.message }
+    return { ioredis, quorlock: error.detail ?? error.message }
   }
 }
 

@@ -18,6 +18,10 @@ const specs = fs.readdirSync(sources).filter((name) => name.endsWith('.spec.ts')
 /** The runners allow a test five seconds by default, which a busy machine can exceed. */
 const TEST_TIMEOUT = 60_000
 
+/** A test that ends with a lock error. It is no `.spec` file, so only those run it that ask for it. */
+const FAILING_TEST = 'busy.failing.js'
+const FULL_TEXT = /could not lock "lock:report": held by this process/
+
 const cluster = useCluster(3)
 let folder
 
@@ -41,21 +45,21 @@ function run(args, cwd, env) {
   return runNode(args, { cwd, env: { QUORLOCK_TEST_OPTIONS, CI: '1', NO_COLOR: '1', ...env } })
 }
 
-function runJest(version, args, fakeTimers) {
-  const config = { testEnvironment: 'node', transform: {}, testTimeout: TEST_TIMEOUT, fakeTimers }
+function runJest(version, args, settings) {
+  const config = { testEnvironment: 'node', transform: {}, testTimeout: TEST_TIMEOUT, ...settings }
   const jest = path.join(installed, `jest-${version}`, 'bin', 'jest.js')
   const all = [jest, '--runInBand', `--config=${JSON.stringify(config)}`, ...args]
   return run(all, path.join(folder, 'commonjs', 'built'), {})
 }
 
-function runVitest(names, env) {
+function runVitest(names, env, include = ['*.spec.js']) {
   const config = {
     test: {
       globals: true,
       setupFiles: ['./setup.js'],
       maxWorkers: 1,
       testTimeout: TEST_TIMEOUT,
-      include: ['*.spec.js'],
+      include,
     },
   }
   const built = path.join(folder, 'module', 'built')
@@ -70,7 +74,11 @@ for (const version of [29, 30]) {
   })
 
   test(`locks work under Jest ${version} when fake timers are enabled before quorlock is loaded`, async () => {
-    assert.match(await runJest(version, ['timers'], { enableGlobally: true }), /Test Suites: 1 passed/)
+    assert.match(await runJest(version, ['timers'], { fakeTimers: { enableGlobally: true } }), /Test Suites: 1 passed/)
+  })
+
+  test(`Jest ${version} prints the full explanation of a lock error that fails a test`, async () => {
+    await assert.rejects(runJest(version, [], { testMatch: [`**/${FAILING_TEST}`] }), FULL_TEXT)
   })
 }
 
@@ -86,4 +94,8 @@ test('the unit tests of an application that uses quorlock pass under Vitest 4', 
 
 test('locks work under Vitest 4 when fake timers are enabled before quorlock is loaded', async () => {
   assert.match(await runVitest(['timers'], { QUORLOCK_TEST_FAKED: '1' }), /Test Files {2}1 passed/)
+})
+
+test('Vitest 4 prints the full explanation of a lock error that fails a test', async () => {
+  await assert.rejects(runVitest([], {}, [FAILING_TEST]), FULL_TEXT)
 })

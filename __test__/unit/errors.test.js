@@ -80,7 +80,7 @@ test('decodeVotes() marks a refusal with shared: true if the lock on that node i
 })
 
 test('the error for a key under a shared lock names the processes that share it', () => {
-  const text = (isOwn) => contended(sharing, undefined, isOwn).message
+  const text = (isOwn) => contended(sharing, undefined, isOwn).detail
   const by = 'could not lock "k": shared by orders@pod-7f9c:17 on 3 of 3 nodes after 1 attempt'
   const votes = ' (n0 refused; n1 refused, shared by stock@pod-2a11:9; n2 refused, shared by 99999999)'
   assert.equal(text(), by + votes)
@@ -157,22 +157,83 @@ for (const [title, error, text] of [
     `could not lock "a", "b", "${'x'.repeat(80)}…" and 2 more: this Redlock is closed or shutting down`,
   ],
 ]) {
-  test(title, () => assert.equal(error.message, text))
+  test(title, () => assert.equal(error.detail, text))
 }
 
 test('the message of a lost-lock error lists the answer of each node only if some node did not grant the lock', () => {
   const lost = (votes) => errors.lostError({ key: 'k', reason: 'expired', attempts: 1, votes })
   const text = 'lost the lock "k": it expired because it was not renewed in time'
 
-  assert.equal(lost([granted]).message, text)
+  assert.equal(lost([granted]).detail, text)
   assert.deepEqual(lost([granted]).votes, [granted])
-  assert.equal(lost([granted, { node: 'n1', vote: 'pending' }]).message, `${text} (n0 granted; n1 pending)`)
+  assert.equal(lost([granted, { node: 'n1', vote: 'pending' }]).detail, `${text} (n0 granted; n1 pending)`)
 })
 
 test('the error for a lock that this process holds adds “(this process)” once, after the name of the holder', () => {
   const votes = [{ node: 'n0', vote: 'refused', holder: 'f'.repeat(32), heldBy: 'orders@pod-7f9c:17' }]
   assert.equal(
-    contended(votes, undefined, true).message,
+    contended(votes, undefined, true).detail,
     `could not lock "k": held by orders@pod-7f9c:17 (this process) on 1 of 3 nodes after 1 attempt (n0 refused)`,
   )
+})
+
+const KEY = 'lock:account:4711'
+const named = decodeVotes([{ node: 0, vote: 1, holder: inTheFuture, key: KEY }], ['10.0.0.5:6379'])
+const failWith = (code) => decodeVotes([{ node: 0, vote: 2, code, message: 'said the server' }], ['10.0.0.5:6379'])
+const held = { attempts: 1, votes: named, holder: named[0] }
+const down = { attempts: 1, votes: failWith('CONNECT') }
+const loss = { key: KEY, reason: 'gone', attempts: 1, votes: named }
+
+/** An error for each cause, made of everything that must not reach a client. */
+const revealing = [
+  errors.contendedError(KEY, held, 1),
+  errors.contendedError(KEY, { ...held, isOwn: true }, 1),
+  errors.contendedError(KEY, { ...held, foreign: true }, 1),
+  errors.contendedError(KEY, held, 1, undefined, { limit: 2 }),
+  errors.contendedError(KEY, { ...held, holder: { ...named[0], inTransit: true } }, 1),
+  errors.contendedError(KEY, { ...held, holder: { holder: 'f'.repeat(32), key: KEY } }, 1),
+  errors.alreadyAcquiredError(KEY, 'holds it already'),
+  errors.selfDeadlockError(errors.contendedError(KEY, held, 1), 'said the server'),
+  errors.unavailableError(KEY, down, 1, 1),
+  errors.unavailableError(KEY, down, 3, 2),
+  errors.unavailableError(KEY, { attempts: 1, votes: failWith('AUTH') }, 1, 1),
+  errors.connectTimeoutError(500, down, 1, 1),
+  errors.noQuorumVotedError(KEY, down, 500),
+  errors.notInTimeError(KEY, down),
+  errors.undecidedError(KEY, held, false),
+  errors.lostBeforeUseError(KEY, 1),
+  errors.noMajorityError([{ name: '10.0.0.5:6379', fault: down.votes[0] }], 1),
+  errors.fallbackFailedError(KEY, errors.unavailableError(KEY, down, 1, 1), new Error('said the server')),
+  errors.lostError(loss),
+  errors.withResult(errors.lostError({ ...loss, reason: 'revoked' }), 7),
+  errors.lostBeforeReleaseError(loss, 7),
+  errors.extendFailedError(loss),
+  errors.lostBeforeTransferError(loss),
+  errors.ticketLostError(KEY, held),
+  errors.ticketWastedError(KEY, 1),
+  errors.transferUnconfirmedError(KEY, down.votes),
+  errors.closedError('lock', KEY),
+  errors.waitLimitError(KEY),
+]
+
+test('the message of a lock error names no key, process, address or text of a server, but its detail and stack do', () => {
+  const internals = /4711|pod-7f9c|10\.0\.0\.5|said the server/
+  for (const error of revealing) {
+    assert.doesNotMatch(String(error), internals)
+    assert.match(error.detail, internals)
+    assert.ok(error.stack.startsWith(`${error.name}: ${error.detail}\n    at `), error.stack)
+  }
+})
+
+test('the messages of lock errors tell their causes apart', () => {
+  assert.equal(new Set(revealing.map(({ message }) => message)).size, revealing.length)
+})
+
+test('the stack of a lock error has its key as it is, even if that looks like a replacement pattern', async () => {
+  const error = await errors.rejectWithAsyncStack(() => errors.closedError('lock', "$&$'")).catch((reason) => reason)
+  assert.ok(error.stack.startsWith(`RedlockClosedError: could not lock "$&$'": `), error.stack)
+})
+
+test("the detail of a lock error that a user's code has created is its message", () => {
+  assert.equal(new LockLostError('text').detail, 'text')
 })

@@ -65,9 +65,9 @@ test('a caller who finds an object from createLock() in use is told to create it
   const advice = /Give each caller its own/
 
   const first = shared.tryAcquire(60_000)
-  await assert.rejects(shared.tryAcquire(), advice)
+  await assert.rejects(shared.tryAcquire(), { detail: advice })
   await first
-  await assert.rejects(shared.tryAcquire(), advice)
+  await assert.rejects(shared.tryAcquire(), { detail: advice })
 
   await new Promise(setImmediate)
   assert.equal(warned.length, 1)

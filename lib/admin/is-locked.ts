@@ -33,7 +33,11 @@ export async function isLocked(
   }
 
   if (failedNodes.length >= names.length / 2) {
-    throw noMajorityError(failedNodes, names.length, `check whether ${formatKeys(key)} is locked`)
+    const operation = {
+      message: 'check whether the key is locked',
+      detail: `check whether ${formatKeys(key)} is locked`,
+    }
+    throw noMajorityError(failedNodes, names.length, operation)
   }
   return freeNodes <= names.length / 2
 }

@@ -3,7 +3,7 @@
 // reports contention and loss as `false` instead of an error. Its public documentation is on the interface in
 // types/lock.ts.
 
-import { LockLostError } from '../errors/classes'
+import { type LockError, LockLostError } from '../errors/classes'
 import { alreadyAcquiredError } from '../errors/messages'
 import {
   MAX_MS,
@@ -131,9 +131,9 @@ class DistributedLock implements FencedDistributedLock {
    * This object cannot tell its callers apart, so a refused caller's `finally` block would release the holder's lock.
    * That caller may well take the error for ordinary contention, which is why there is a warning too.
    */
-  #refuse(state: 'is being acquired' | 'holds it already'): Error {
+  #refuse(state: 'is being acquired' | 'holds it already'): LockError {
     const error = alreadyAcquiredError(this.#resource, state)
-    if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.message)
+    if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.detail)
     return error
   }
 

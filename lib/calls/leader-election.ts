@@ -120,7 +120,7 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
 
       if (!isFirstAttempt) await sleepUnlessAborted(clock, stop)
       else if (isOutage(error) || countVotes(error.votes, 'faulted', 'NOPERM') > 0)
-        emitter.warn('LEADER', `this process cannot become the leader yet, and keeps trying: ${error.message}`)
+        emitter.warn('LEADER', `this process cannot become the leader yet, and keeps trying: ${error.detail}`)
     }
   }
 }

@@ -85,7 +85,12 @@ export function takeDetail(nativeClient: binding.NativeClient, slot: number): bi
 }
 
 /** Creates the error with which a failed call rejects. */
-export function decodeFailure(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): Error {
+export function decodeFailure(
+  client: ClientView,
+  call: Call,
+  kind: FailureKind,
+  detail: binding.CallDetail,
+): LockError {
   return markHolder(createError(client, call, kind, detail), decodeHolder(detail.holder)?.holder)
 }
 

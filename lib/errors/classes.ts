@@ -9,6 +9,8 @@ import { NO_VOTES } from './votes'
 
 /** The properties that the constructor of a {@link LockError} accepts. */
 export interface LockErrorDetails {
+  /** See {@link LockError.detail}. The default is the message. */
+  detail?: string | undefined
   /** See {@link LockError.key}. */
   key?: LockKey | undefined
   /**
@@ -32,6 +34,9 @@ export interface LockErrorDetails {
 /**
  * The base class of all errors about locks. `instanceof` works for this class and its four subclasses even if the error
  * comes from another copy of this package.
+ *
+ * The `message` says what happened and why. It names no key, process or server, so clients may see it. The full
+ * explanation is in `detail`, with which the `stack` begins too.
  */
 export class LockError extends Error {
   /** @internal */
@@ -39,6 +44,16 @@ export class LockError extends Error {
 
   /** `ERR_LOCK_CONTENDED`, `ERR_QUORUM_UNAVAILABLE`, `ERR_LOCK_LOST` or `ERR_REDLOCK_CLOSED`. */
   declare readonly code: string
+  /**
+   * The full explanation, with the key, the holder, and the address and reply of each node. Log it, but do not send it
+   * to clients.
+   *
+   * @example
+   * ```text
+   * could not lock "lock:report": held by orders@pod-7f9c:17 for 2.0 s after 3 attempts in 2.0 s (redis-1:6379 refused)
+   * ```
+   */
+  declare readonly detail: string
   /** The key of the call. Undefined for calls that have no key, such as `connect()`. */
   declare readonly key: LockKey | undefined
   /** How many attempts the call made. */
@@ -49,15 +64,34 @@ export class LockError extends Error {
   declare readonly votes: readonly Vote[]
 
   constructor(message: string, details: LockErrorDetails = {}) {
-    const { key, attempts = 0, retryAfter, votes = NO_VOTES, cause } = details
+    const { detail = message, key, attempts = 0, retryAfter, votes = NO_VOTES, cause } = details
     super(message, cause === undefined ? undefined : { cause })
 
     this.code = new.target.code // static, so that a user's subclass inherits it
+    this.detail = detail
     this.key = key
     this.attempts = attempts
     if (retryAfter !== undefined) this.retryAfter = retryAfter
     this.votes = Object.isFrozen(votes) ? votes : Object.freeze([...votes])
+    showDetailInStack(this)
   }
+
+  /**
+   * Vitest prints neither the first line of a stack nor the properties of an error, but it prints this one below the
+   * message. As a getter of the prototype, it stays out of other logs.
+   *
+   * @internal
+   */
+  get codeFrame(): string {
+    return this.detail
+  }
+}
+
+/** Some loggers and test runners print only the stack of an error, and others its message and its properties. */
+function showDetailInStack(error: LockError): void {
+  const { stack, message, detail } = error
+  // With an `Error.prepareStackTrace` of the application's, the stack can be anything.
+  if (typeof stack === 'string') error.stack = stack.replace(message, () => detail)
 }
 
 /** Other callers held the lock or competed for it until the call's `wait` ended. Try again later, or skip the work. */
@@ -72,7 +106,7 @@ export class LockContendedError extends LockError {
    * or is acquiring the lock, or, in NestJS, it is held by a locked method or callback around the call.
    *
    * A plain `Redlock` does not set it for a nested call, which fails like any other contended call, although its
-   * message says that this process holds the lock.
+   * message says that a call of this process holds the lock.
    */
   declare readonly reentrant?: boolean
   /**
@@ -206,13 +240,25 @@ export function isLockError(
  * The error is created two microtasks later, by which time the user's `await` is chained to this promise and V8 can
  * follow it. Unlike capturing a stack at the start of each call, this costs successful calls nothing.
  */
-export async function rejectWithAsyncStack(createError: () => Error): Promise<never> {
+export async function rejectWithAsyncStack(createError: () => LockError): Promise<never> {
   await undefined
   await undefined
 
-  const error = createError()
+  const error = withoutStack(createError)
   Error.captureStackTrace(error, rejectWithAsyncStack) // leaves out our own frames
+  showDetailInStack(error)
   throw error
+}
+
+/** A stack costs more than the rest of an error. Unlike an assignment, `Reflect.set` does not throw if `Error` is frozen. */
+function withoutStack(createError: () => LockError): LockError {
+  const { stackTraceLimit } = Error
+  Reflect.set(Error, 'stackTraceLimit', 0)
+  try {
+    return createError()
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
+  }
 }
 
 // -- Contention

@@ -2,11 +2,16 @@
 // the nodes' votes, and this file puts them into words. The classes are in `classes.ts`, and the errors about invalid
 // arguments in `arguments.ts`.
 //
-// A message says first what went wrong, then what to do about it, and ends with the votes. It names a cause only if the
-// cause is known, and gives advice only if it fits every call that can get the message. Users search their logs for the
-// prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they are.
+// Each error has two texts. Its `detail` says first what went wrong, then what to do about it, and ends with the votes.
+// It names a cause only if the cause is known, and gives advice only if it fits every call that can get the error. Users
+// search their logs for the prefixes `could not lock "key": ` and `lost the lock "key"`, so those have to stay as they
+// are.
+//
+// Many frameworks send an error's `message` to their clients. It therefore consists of our own words alone, and never
+// contains a key, the name of a process or a node, or what a server has said.
 
 import type { CallDetail } from '../../src/binding/binding'
+import { getErrorMessage } from '../runtime/warnings'
 import { computeHeldFor } from '../storage/lock-value'
 import type { LockKey, LostReason, Vote, VoteCode } from '../types'
 import { type ArgError, invalidArgRedacted } from './arguments'
@@ -22,7 +27,7 @@ import {
 } from './classes'
 import { quote } from './describe'
 import { type Fault, formatFault } from './faults'
-import { countVotes, formatMode, formatVotes, type Holder, isRevoked } from './votes'
+import { countVotes, formatCauses, formatMode, formatVotes, type Holder, isRevoked } from './votes'
 
 const MAX_SHOWN_KEYS = 3
 
@@ -37,6 +42,12 @@ const YOUNG_VOTERS_HINT = '. While quarantined nodes vote, a lock needs more tha
 const WAIT_HINTS = {
   ttl: '. While nodes are quarantined, a lock with a shorter ttl is granted sooner',
   maxTtl: '. A smaller maxTtl shortens the quarantine',
+}
+
+/** The two texts of an error. */
+export interface Wording {
+  message: string
+  detail: string
 }
 
 /** What is known about any call that the nodes did not grant. */
@@ -90,27 +101,28 @@ export function contendedError(
   const holder = limit > 1 || foreign ? undefined : details.holder
   const holdsData = foreign || (refusals > 0 && countVotes(votes, 'refused', 'NOT_A_LOCK') === refusals)
 
-  let obstacle: string
-  if (holdsData) obstacle = formatForeignValue(votes)
-  else if (limit > 1) obstacle = `all ${limit} permits are held`
+  let obstacle: Wording
+  if (holdsData) obstacle = { message: 'it already holds other data', detail: formatForeignValue(votes) }
+  else if (limit > 1) obstacle = { message: 'all permits are held', detail: `all ${limit} permits are held` }
   // Nodes also refuse a shared lock on a key that nobody holds, while an exclusive waiter is queued for it.
-  else if (shared && holder === undefined && !votes.some(isExplainedRefusal)) obstacle = 'a shared lock was refused'
-  else obstacle = formatHolder(holder, idTime, isOwn)
+  else if (shared && holder === undefined && !votes.some(isExplainedRefusal))
+    obstacle = say('a shared lock was refused')
+  else obstacle = { message: formatUnnamedHolder(holder, isOwn), detail: formatHolder(holder, idTime, isOwn) }
 
   const onNodes = nodeCount === 1 ? '' : ` on ${refusals} of ${nodeCount} nodes`
-  let problem: string
-  if (refusals > 0) problem = obstacle + onNodes
+  let problem: Wording
+  if (refusals > 0) problem = { ...obstacle, detail: obstacle.detail + onNodes }
   else if (behind === 'holder') problem = obstacle
-  else if (behind === 'writer') problem = 'new readers must queue behind a writer of this process'
-  else if (behind === 'waiter') problem = 'earlier calls of this process were still waiting for it'
-  else problem = 'the lock was not granted in time'
+  else if (behind === 'writer') problem = say('new readers must queue behind a writer of this process')
+  else if (behind === 'waiter') problem = say('earlier calls of this process were still waiting for it')
+  else problem = say('the lock was not granted in time')
 
   let hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
   if (hasYoungVoters && refusals <= nodeCount / 2) hint = YOUNG_VOTERS_HINT + hint
 
-  const explanation = `${problem}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
-
-  return new LockContendedError(couldNotLock(key, explanation), { key, attempts, votes, foreign })
+  const explanation = `${problem.detail}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
+  const { message, detail } = couldNotLock(key, problem.message, explanation)
+  return new LockContendedError(message, { detail, key, attempts, votes, foreign })
 }
 
 function isExplainedRefusal({ vote, code, holder, remaining }: Vote): boolean {
@@ -122,14 +134,21 @@ function formatForeignValue(votes: readonly Vote[]): string {
   return `${key === undefined ? 'the key' : formatKeys(key)} already holds other data`
 }
 
+function formatUnnamedHolder(vote: Holder | undefined, isOwn = false): string {
+  if (vote === undefined) return `held by ${UNKNOWN_HOLDER}`
+  if (isRevoked(vote)) return `it ${FORCE_RELEASED}`
+  if (vote.inTransit) return IN_TRANSIT
+  return `${formatMode(vote)} by ${isOwn ? 'another call of this process' : UNKNOWN_HOLDER}`
+}
+
 function formatHolder(vote: Holder | undefined, idTime: number | null | undefined, isOwn = false): string {
   if (vote === undefined) return `held by ${UNKNOWN_HOLDER}`
 
   const key = vote.key === undefined ? undefined : formatKeys(vote.key)
-  if (isRevoked(vote)) return `${key ?? 'the lock'} was force-released by an operator, but has not expired yet`
+  if (isRevoked(vote)) return `${key ?? 'the lock'} ${FORCE_RELEASED}`
 
   const subject = key === undefined ? '' : `${key} is `
-  if (vote.inTransit) return `${subject}in transit to whoever has its ticket`
+  if (vote.inTransit) return subject + IN_TRANSIT
 
   const heldForMs = computeHeldFor(vote.holder, vote.heldBy, idTime)
   const duration = heldForMs === undefined ? '' : ` for ${formatSeconds(heldForMs)}`
@@ -143,6 +162,8 @@ function formatHolderName({ heldBy, shared }: Holder, isOwn: boolean): string {
 }
 
 const UNKNOWN_HOLDER = 'another caller'
+const FORCE_RELEASED = 'was force-released by an operator, but has not expired yet'
+const IN_TRANSIT = 'in transit to whoever has its ticket'
 
 const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
 
@@ -164,13 +185,15 @@ export function alreadyAcquiredError(
 ): LockContendedError {
   const problem = `this DistributedLock ${state === 'holds it already' ? 'already holds it' : 'is already acquiring it'}`
   const hint = "Give each caller its own, or use withLock(), because release() on a shared one ends the holder's lock"
-  const message = couldNotLock(key, `${problem}. ${hint}`)
-  return new LockContendedError(message, { key, reentrant: true })
+  const { message, detail } = couldNotLock(key, problem, `${problem}. ${hint}`)
+  return new LockContendedError(message, { detail, key, reentrant: true })
 }
 
 /** Replaces the error of a call that timed out while its own caller held the lock. */
 export function selfDeadlockError({ key, attempts, votes }: LockError, explanation: string): LockContendedError {
-  return new LockContendedError(couldNotLock(key ?? [], explanation), { key, attempts, votes, reentrant: true })
+  const cause = 'the call was made from within its own lock. Locks are not reentrant'
+  const { message, detail } = couldNotLock(key ?? [], cause, explanation)
+  return new LockContendedError(message, { detail, key, attempts, votes, reentrant: true })
 }
 
 // -- Unavailable nodes
@@ -183,7 +206,8 @@ export function unavailableError(
 ): QuorumUnavailableError {
   const { attempts, retryAfter, votes } = details
   const explanation = formatOutage(details, nodeCount, quorum, formatAttempts(attempts))
-  return new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts, retryAfter, votes })
+  const { message, detail } = couldNotLock(key, summarizeOutage(votes, nodeCount), explanation)
+  return new QuorumUnavailableError(message, { detail, key, attempts, retryAfter, votes })
 }
 
 export function connectTimeoutError(
@@ -193,8 +217,14 @@ export function connectTimeoutError(
   quorum: number,
 ): QuorumUnavailableError {
   const { attempts, retryAfter, votes } = details
-  const message = `could not connect within ${timeoutMs} ms: ${formatOutage(details, nodeCount, quorum)}`
-  return new QuorumUnavailableError(message, { attempts, retryAfter, votes })
+  const failure = `could not connect within ${timeoutMs} ms`
+  const message = `${failure}: ${summarizeOutage(votes, nodeCount)}`
+  const detail = `${failure}: ${formatOutage(details, nodeCount, quorum)}`
+  return new QuorumUnavailableError(message, { detail, attempts, retryAfter, votes })
+}
+
+function summarizeOutage(votes: readonly Vote[], nodeCount: number): string {
+  return `${nodeCount === 1 ? 'Redis is unavailable' : 'too few nodes are available'}${formatCauses(votes)}`
 }
 
 function formatOutage(details: FailureDetails, nodeCount: number, quorum: number, afterAttempts = ''): string {
@@ -224,31 +254,33 @@ export function noQuorumVotedError(
   { attempts, votes }: FailureDetails,
   waitedMs: number,
 ): QuorumUnavailableError {
-  const message = couldNotLock(key, `no quorum voted within ${Math.round(waitedMs)} ms${formatVoteList(votes)}`)
-  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+  const problem = `no quorum voted within ${Math.round(waitedMs)} ms`
+  const { message, detail } = couldNotLock(key, problem + formatCauses(votes), problem + formatVoteList(votes))
+  return markUnprovenOutage(new QuorumUnavailableError(message, { detail, key, attempts, votes }))
 }
 
 /** No rival was in the way and no node has failed, so the error proves neither contention nor an outage. */
 export function notInTimeError(key: LockKey, { attempts, votes }: FailureDetails): QuorumUnavailableError {
-  const explanation = `the lock was not granted in time${formatAttempts(attempts)}, although no node refused it`
-  const message = couldNotLock(key, explanation + formatVoteList(votes))
-  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+  const problem = `the lock was not granted in time${formatAttempts(attempts)}, although no node refused it`
+  const { message, detail } = couldNotLock(key, problem, problem + formatVoteList(votes))
+  return markUnprovenOutage(new QuorumUnavailableError(message, { detail, key, attempts, votes }))
 }
 
 /** Some nodes have refused, but too few for a try-lock to skip its work, or for a ticket to count as lost. */
 export function undecidedError(key: LockKey, details: FailureDetails, hasTicket: boolean): QuorumUnavailableError {
   const { attempts, hasYoungVoters, votes } = details
   const conclusion = hasTicket ? 'so the ticket may still be good' : 'and no quorum has named a holder'
-  const explanation = `the votes were split${formatAttempts(attempts)}, ${conclusion}`
-  const message = couldNotLock(key, explanation + (hasYoungVoters ? YOUNG_VOTERS_HINT : '') + formatVoteList(votes))
-  return markUnprovenOutage(new QuorumUnavailableError(message, { key, attempts, votes }))
+  const problem = `the votes were split${formatAttempts(attempts)}, ${conclusion}`
+  const explanation = problem + (hasYoungVoters ? YOUNG_VOTERS_HINT : '') + formatVoteList(votes)
+  const { message, detail } = couldNotLock(key, problem, explanation)
+  return markUnprovenOutage(new QuorumUnavailableError(message, { detail, key, attempts, votes }))
 }
 
 /** The lock was lost before its callback started, for example to a blocked event loop, and no time is left to retry. */
 export function lostBeforeUseError(key: LockKey, attempts: number): QuorumUnavailableError {
-  const explanation = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
-  const error = new QuorumUnavailableError(couldNotLock(key, explanation), { key, attempts })
-  return markUnprovenOutage(error)
+  const problem = `the lock was granted${formatAttempts(attempts)}, but lost before the callback could start`
+  const { message, detail } = couldNotLock(key, problem)
+  return markUnprovenOutage(new QuorumUnavailableError(message, { detail, key, attempts }))
 }
 
 export interface FailedNode {
@@ -256,11 +288,15 @@ export interface FailedNode {
   fault: Fault
 }
 
-/** For operations that need replies from a majority of the nodes, and have no votes from the addon to report. */
+/**
+ * For operations that need replies from a majority of the nodes, and have no votes from the addon to report.
+ *
+ * @param operation completes "could not …"
+ */
 export function noMajorityError(
   failedNodes: readonly FailedNode[],
   nodeCount: number,
-  operation = 'list the locks',
+  operation: Wording = say('list the locks'),
 ): QuorumUnavailableError {
   const votes = failedNodes.map(toFaultedVote)
   const [first] = votes
@@ -269,7 +305,8 @@ export function noMajorityError(
     nodeCount === 1 && first !== undefined
       ? `Redis at ${first.node} is unavailable: ${formatFault(first)}`
       : `a majority of the nodes is needed, but ${votes.length} of ${nodeCount} failed${formatVoteList(votes)}`
-  return new QuorumUnavailableError(`could not ${operation}: ${explanation}`, { votes })
+  const message = `could not ${operation.message}: ${summarizeOutage(votes, nodeCount)}`
+  return new QuorumUnavailableError(message, { detail: `could not ${operation.detail}: ${explanation}`, votes })
 }
 
 function toFaultedVote({ name, fault }: FailedNode): Vote {
@@ -287,8 +324,10 @@ export function startupError(message: string, names: readonly string[]): QuorumU
  * @param cause what the fallback rejected with
  */
 export function fallbackFailedError(key: LockKey, outage: LockError, cause: Error): QuorumUnavailableError {
-  const message = couldNotLock(key, `too few nodes are available, and the fallback has failed: ${cause.message}`)
-  const error = new QuorumUnavailableError(message, { key, attempts: outage.attempts, votes: outage.votes, cause })
+  const { attempts, votes } = outage
+  const problem = 'too few nodes are available, and the fallback has failed'
+  const { message, detail } = couldNotLock(key, problem, `${problem}: ${getErrorMessage(cause)}`)
+  const error = new QuorumUnavailableError(message, { detail, key, attempts, votes, cause })
   return markHolder(error, getHolderId(outage))
 }
 
@@ -323,51 +362,60 @@ export interface Loss {
 }
 
 export function lostError(loss: Loss): LockLostError {
-  const { key, reason, attempts, votes } = loss
-  const message = `lost the lock ${formatKeys(key)}: ${explainLoss(loss)}`
-  return new LockLostError(message, { key, reason, attempts, votes })
+  return createLossError(loss, (lock) => `lost ${lock}`)
 }
 
 export function lostBeforeReleaseError(loss: Loss, result: unknown): LockLostError {
-  const { key, reason, attempts, votes } = loss
-  const message = `lost the lock ${formatKeys(key)} before its release: ${explainLoss(loss)}`
-  return new LockLostError(message, { key, reason, attempts, votes, result })
+  return createLossError(loss, (lock) => `lost ${lock} before its release`, { result })
 }
 
 export function extendFailedError(loss: Loss): LockLostError {
+  return createLossError(loss, (lock) => `could not extend ${lock}`)
+}
+
+/** @param describeFailure gets the words for the lock, with or without its key */
+function createLossError(
+  loss: Loss,
+  describeFailure: (lock: string) => string,
+  outcome: { result?: unknown } = {},
+): LockLostError {
   const { key, reason, attempts, votes } = loss
-  const message = `could not extend the lock ${formatKeys(key)}: ${explainLoss(loss)}`
-  return new LockLostError(message, { key, reason, attempts, votes })
+  const explanation = explainLoss(loss)
+  const message = `${describeFailure('the lock')}: ${explanation.message}`
+  const detail = `${describeFailure(`the lock ${formatKeys(key)}`)}: ${explanation.detail}`
+  return new LockLostError(message, { detail, key, reason, attempts, votes, ...outcome })
 }
 
 /** Lists the votes only if the nodes may be to blame, which is not so if all granted or none was asked to renew. */
-function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs, isTransferred }: Loss): string {
-  if (reason === 'released' && isTransferred) return 'transfer() has already ended it'
+function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs, isTransferred }: Loss): Wording {
+  if (reason === 'released' && isTransferred) return say('transfer() has already ended it')
   if (reason === 'expired' && unrenewedTtlMs !== undefined) {
-    return `it expired after its ttl of ${unrenewedTtlMs} ms. To have it renewed, pass renew: true`
+    return say(`it expired after its ttl of ${unrenewedTtlMs} ms. To have it renewed, pass renew: true`)
   }
 
   const allGranted = countVotes(votes, 'granted') === votes.length
-  return `${messages[reason]}${allGranted ? '' : formatVoteList(votes)}`
+  return { message: `${messages[reason]}`, detail: `${messages[reason]}${allGranted ? '' : formatVoteList(votes)}` }
 }
 
 /** Copies the error from a lost lock's signal, and adds the result of the callback that held the lock. */
-export function withResult({ message, key, reason, attempts, votes }: LockLostError, result: unknown): LockLostError {
-  return new LockLostError(message, { key, reason, attempts, votes, result })
+export function withResult(loss: LockLostError, result: unknown): LockLostError {
+  const { message, detail, key, reason, attempts, votes } = loss
+  return new LockLostError(message, { detail, key, reason, attempts, votes, result })
 }
 
 // -- Transfers
 
 /** The nodes cannot tell why they lack a ticket, so the message does not choose among the reasons. */
 export function ticketLostError(key: LockKey, { attempts, votes }: FailureDetails): LockLostError {
-  const message = couldNotLock(key, `${LOSS_MESSAGES.ticket}${formatVoteList(votes)}`)
-  return new LockLostError(message, { key, reason: 'ticket', attempts, votes })
+  const { message, detail } = couldNotLock(key, LOSS_MESSAGES.ticket, LOSS_MESSAGES.ticket + formatVoteList(votes))
+  return new LockLostError(message, { detail, key, reason: 'ticket', attempts, votes })
 }
 
 /** Replaces {@link lostBeforeUseError} for a call with a ticket, which cannot try again. */
 export function ticketWastedError(key: LockKey, attempts: number): LockLostError {
-  const message = couldNotLock(key, 'its ticket was redeemed, but the lock was lost before the callback could start')
-  return new LockLostError(message, { key, reason: 'ticket', attempts })
+  const problem = 'its ticket was redeemed, but the lock was lost before the callback could start'
+  const { message, detail } = couldNotLock(key, problem)
+  return new LockLostError(message, { detail, key, reason: 'ticket', attempts })
 }
 
 export function wrongTicketError(key: LockKey): ArgError {
@@ -376,17 +424,14 @@ export function wrongTicketError(key: LockKey): ArgError {
 }
 
 export function lostBeforeTransferError(loss: Loss): LockLostError {
-  const { key, reason, attempts, votes } = loss
-  return new LockLostError(couldNotTransfer(key, explainLoss(loss)), { key, reason, attempts, votes })
+  return createLossError(loss, (lock) => `could not transfer ${lock}`)
 }
 
 export function transferUnconfirmedError(key: LockKey, votes: readonly Vote[]): QuorumUnavailableError {
-  const explanation = 'too few nodes confirmed the ticket, so the lock is being released instead'
-  return new QuorumUnavailableError(couldNotTransfer(key, explanation + formatVoteList(votes)), {
-    key,
-    attempts: 1,
-    votes,
-  })
+  const problem = 'too few nodes confirmed the ticket, so the lock is being released instead'
+  const message = `could not transfer the lock: ${problem}${formatCauses(votes)}`
+  const detail = couldNotTransfer(key, problem + formatVoteList(votes))
+  return new QuorumUnavailableError(message, { detail, key, attempts: 1, votes })
 }
 
 /** A mistake in the caller's code, which leaves the lock as it is. */
@@ -416,15 +461,26 @@ export function resetError(operation: string, key?: LockKey): RedlockClosedError
   return createClosedError(operation, key, 'the TestRedlock was reset while this call was pending')
 }
 
-function createClosedError(operation: string, key: LockKey | undefined, explanation: string): RedlockClosedError {
-  const target = key === undefined ? '' : ` ${formatKeys(key)}`
-  return new RedlockClosedError(`could not ${operation}${target}: ${explanation}`, { key })
+function createClosedError(operation: string, key: LockKey | undefined, problem: string): RedlockClosedError {
+  if (key === undefined) return new RedlockClosedError(`could not ${operation}: ${problem}`)
+
+  const detail = `could not ${operation} ${formatKeys(key)}: ${problem}`
+  return new RedlockClosedError(`could not ${operation} the key: ${problem}`, { detail, key })
 }
 
 // -- Parts of messages
 
-function couldNotLock(key: LockKey, explanation: string): string {
-  return `could not lock ${formatKeys(key)}: ${explanation}`
+/** For a text that reveals nothing, and so serves as both. */
+export function say(text: string): Wording {
+  return { message: text, detail: text }
+}
+
+/**
+ * @param problem for the message
+ * @param explanation takes its place in the detail
+ */
+export function couldNotLock(key: LockKey, problem: string, explanation = problem): Wording {
+  return { message: `could not lock the key: ${problem}`, detail: `could not lock ${formatKeys(key)}: ${explanation}` }
 }
 
 function couldNotTransfer(key: LockKey, explanation: string): string {

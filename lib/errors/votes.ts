@@ -107,6 +107,33 @@ function formatVote(vote: Vote, mentionedHeldBy: string | undefined): string {
   return `${summary}, ${formatMode(vote)}${byHolder}${forTime}`
 }
 
+/** What each code means, in words that reveal nothing about the node. */
+const CAUSES: Record<VoteCode, string> = {
+  TIMEOUT: 'no reply in time',
+  CONNECT: 'connection refused or lost',
+  TLS: 'no trusted TLS connection',
+  AUTH: 'authentication failed, for example because of a wrong password',
+  NOPERM: 'permission denied',
+  OOM: 'out of memory',
+  READONLY: 'writes are not accepted',
+  LOADING: 'still starting or busy',
+  CLUSTERDOWN: 'the cluster is down',
+  DUPLICATE: 'the same server is listed twice',
+  NOT_MASTER: 'connected to a replica',
+  QUARANTINED: 'restarted or replaced recently',
+  OUTDATED: 'a newer version of quorlock is in use',
+  NOT_A_LOCK: 'the key holds other data',
+  GONE: 'the key is gone',
+  PROTOCOL: 'unexpected reply',
+}
+
+/** Why nodes could not vote, for a `message`: ` (OOM out of memory; TIMEOUT no reply in time)`. Empty if all could. */
+export function formatCauses(votes: readonly Vote[]): string {
+  const codes = new Set(votes.flatMap(({ vote, code }) => (vote === 'faulted' && code !== undefined ? [code] : [])))
+  const causes = [...codes].map((code) => `${code} ${CAUSES[code]}`)
+  return causes.length === 0 ? '' : ` (${causes.join('; ')})`
+}
+
 export function formatMode(vote: Partial<Holder> | undefined): 'shared' | 'held' | 'in transit' {
   if (vote?.inTransit) return 'in transit'
   return vote?.shared ? 'shared' : 'held'

@@ -7,7 +7,7 @@
 
 import type { QuorumUnavailableError } from '../errors/classes'
 import { getFault } from '../errors/faults'
-import { type FailedNode, noMajorityError } from '../errors/messages'
+import { type FailedNode, noMajorityError, say } from '../errors/messages'
 import type { Partition } from '../events/emitter'
 import type { LockSource } from '../lock/source'
 import { type LockRequest, TIMING } from '../options/options'
@@ -281,7 +281,7 @@ export class CircuitBreaker {
   }
 
   #describeOutage(): QuorumUnavailableError {
-    return noMajorityError(this.#nodes.filter(hasFailed).map(toFailedNode), this.#nodes.length, 'lock')
+    return noMajorityError(this.#nodes.filter(hasFailed).map(toFailedNode), this.#nodes.length, say('lock'))
   }
 }
 

@@ -513,7 +513,7 @@ export abstract class Lease {
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
     const hint = 'To hear of every loss, listen to the event "lost"'
-    this.#emitter.warn('LOST', `${loss.message}. Some of its work may have run without it. ${hint}`)
+    this.#emitter.warn('LOST', `${loss.detail}. Some of its work may have run without it. ${hint}`)
   }
 }
 

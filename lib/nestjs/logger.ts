@@ -104,7 +104,7 @@ interface FailureLog {
 
 /**
  * Creates a log for calls which got no lock. While it throttles, it writes at most one line per key every ten seconds.
- * The first failure is logged at once. Later ones are counted, and summed up with the message of the most recent error,
+ * The first failure is logged at once. Later ones are counted, and summed up with the detail of the most recent error,
  * which names the holder.
  */
 function createFailureLog(warn: WriteLog): FailureLog {
@@ -115,7 +115,7 @@ function createFailureLog(warn: WriteLog): FailureLog {
   const runOutsideRequest = AsyncLocalStorage.snapshot()
 
   const write = (count: number, error: LockError) =>
-    warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.message}`)
+    warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.detail}`)
 
   function throttle(key: ThrottleKey): void {
     throttled.set(key, { count: 0 })

@@ -28,6 +28,7 @@ import {
 import { allowedOptions } from '../options/options'
 import { Redlock } from '../redlock'
 import { getControl } from '../runtime/control'
+import { getErrorMessage } from '../runtime/warnings'
 import type { RedlockOptions } from '../types'
 import type { Candidate } from './candidate'
 import { type ProvidedRedlock, validateDeclarations, validateTtls, validateVersions } from './discovery'
@@ -312,7 +313,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
       await this.#redlock.close?.(hasManualClock ? undefined : { timeout: this.#shutdownTimeoutMs })
     } catch (error) {
       // An error here must not interrupt the shutdown of the application.
-      this.#log.warn(`close() failed: ${(error as Partial<Error> | undefined)?.message ?? error}`)
+      this.#log.warn(`close() failed: ${getErrorMessage(error)}`)
     }
 
     this.#cancelTickWarning?.()

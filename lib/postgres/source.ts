@@ -15,8 +15,8 @@ import type * as pg from 'pg'
 import { Client } from '../engine/client'
 import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
 import { redactErrorMessage } from '../errors/describe'
-import { formatAttempts, formatKeys } from '../errors/messages'
-import { formatVotes } from '../errors/votes'
+import { couldNotLock, formatAttempts } from '../errors/messages'
+import { formatCauses, formatVotes } from '../errors/votes'
 import { Emitter } from '../events/emitter'
 import type { Lease, LeaseIssuer } from '../lock/lease'
 import { type CallProgress, PendingCalls } from '../lock/pending-calls'
@@ -267,10 +267,8 @@ function hashKey(namespace: string, key: string): string {
 }
 
 function closedError(key: api.LockKey): RedlockClosedError {
-  return new RedlockClosedError(
-    `could not lock ${formatKeys(key)}: this PostgresLockProvider is closed or shutting down`,
-    { key },
-  )
+  const { message, detail } = couldNotLock(key, 'this PostgresLockProvider is closed or shutting down')
+  return new RedlockClosedError(message, { detail, key })
 }
 
 function contendedError(
@@ -278,8 +276,8 @@ function contendedError(
   attempts: number,
   reason = 'held by another session in Postgres',
 ): LockContendedError {
-  const message = `could not lock ${formatKeys(key)}: ${reason}${formatAttempts(attempts)}`
-  return new LockContendedError(message, { key, attempts })
+  const { message, detail } = couldNotLock(key, reason, reason + formatAttempts(attempts))
+  return new LockContendedError(message, { detail, key, attempts })
 }
 
 function unavailableError(key: api.LockKey, attempts: number, cause: CodedError): QuorumUnavailableError {
@@ -291,8 +289,10 @@ function unavailableError(key: api.LockKey, attempts: number, cause: CodedError)
   })
   const votes = [vote]
 
-  const problem = `Postgres is unavailable${formatAttempts(attempts)} (${formatVotes(votes)})`
-  return new QuorumUnavailableError(`could not lock ${formatKeys(key)}: ${problem}`, { key, attempts, votes, cause })
+  const problem = 'Postgres is unavailable'
+  const explanation = `${problem}${formatAttempts(attempts)} (${formatVotes(votes)})`
+  const { message, detail } = couldNotLock(key, problem + formatCauses(votes), explanation)
+  return new QuorumUnavailableError(message, { detail, key, attempts, votes, cause })
 }
 
 function getVoteCode(error: CodedError): api.VoteCode {

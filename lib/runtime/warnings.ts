@@ -39,9 +39,16 @@ export function isFirstWarning(name: string): boolean {
   return true
 }
 
-/** The message of whatever was thrown. Never throws, even for a value that cannot be converted to a string. */
+/** The brand of a `LockError`, which errors/classes.ts gives it. */
+const LOCK_ERROR = Symbol.for('quorlock.LockError')
+
+/**
+ * What our logs say about whatever was thrown: the `detail` of a `LockError`, and otherwise its message. Never throws,
+ * even for a value that cannot be converted to a string.
+ */
 export function getErrorMessage(error: unknown): string {
   try {
+    if (error instanceof Error && LOCK_ERROR in error && 'detail' in error) return String(error.detail)
     return String(error instanceof Error ? error.message : error)
   } catch {
     return 'a value that cannot be converted to a string'

@@ -184,7 +184,7 @@ async function startContender(t, { name, folder }, options) {
   const run = async (...action) => {
     child.send(action)
     const { result, error } = await child.message(() => true, 2 * WAIT_MS)
-    if (error) throw Object.assign(new Error(), error, { message: `${name}: ${error.message}` })
+    if (error) throw Object.assign(new Error(), error, { message: `${name}: ${error.detail ?? error.message}` })
     return result
   }
   await run('connect')

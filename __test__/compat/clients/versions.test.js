@@ -28,7 +28,7 @@ describe('a process of another version', SIDE_BY_SIDE, () => {
     const fence = Date.now() * 1000 + 500_000
     await cluster.all('SET', `${key}:quorlock:token`, fence, 'PX', 3_600_000)
     await cluster.all('SET', key, OTHER_HOLDER, 'NX', 'PX', 60_000)
-    await assert.rejects(redlock.acquire(key, 5000, { wait: 0 }), /held by orders@pod-7f9c:17 for/)
+    await assert.rejects(redlock.acquire(key, 5000, { wait: 0 }), { detail: /held by orders@pod-7f9c:17 for/ })
     const waiting = redlock.acquire(key, 5000, WITHOUT_POLLING)
     await waitFor(() => redlock.stats().waiting === 1)
     await cluster.all('EVAL', RELEASE, 1, key, OTHER_HOLDER)
@@ -57,8 +57,8 @@ describe('a process of another version', SIDE_BY_SIDE, () => {
     const error = await refused.acquire('job', 5000, { wait: 0 }).catch((error) => error)
     assert.equal(error.code, 'ERR_QUORUM_UNAVAILABLE')
     // The call may end before it has reached the third server.
-    assert.ok(error.votes.filter(({ code }) => code === 'OUTDATED').length >= 2, error.message)
-    assert.match(error.message, /a newer version of quorlock locks here/)
+    assert.ok(error.votes.filter(({ code }) => code === 'OUTDATED').length >= 2, error.detail)
+    assert.match(error.detail, /a newer version of quorlock locks here/)
     assert.equal(error.retryAfter, undefined)
     await waitFor(() => warnings.some((message) => /a newer version of quorlock/.test(message)))
     const doctor = await quorlock(cluster.urls, 'doctor', '--prefix', keyPrefix)

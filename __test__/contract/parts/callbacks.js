@@ -76,7 +76,7 @@ module.exports = (backend) => {
       const again = redlock.withLock(a, 5000, assert.fail, { wait: 100 })
       await assert.rejects(again, (error) => {
         assert.ok(error instanceof LockContendedError, String(error))
-        assert.match(error.message, /: held by (\S+ \(this process\)|this process) /)
+        assert.match(error.detail, /: held by (\S+ \(this process\)|this process) /)
         return true
       })
       assert.equal(await redlock.tryAcquire([uniqueKey('{nested}'), b], 20_000), null)

@@ -243,7 +243,7 @@ module.exports = (backend) => {
 
     const error = await redlock.acquire(key, TTL, { wait: 0 }).catch((refusal) => refusal)
     assert.ok(error instanceof LockContendedError && error.votes.some(({ inTransit }) => inTransit), error)
-    assert.match(error.message, /: in transit to whoever has its ticket/)
+    assert.match(error.detail, /: in transit to whoever has its ticket/)
   })
 
   test('the diagnostics channels report a transfer as transferred, and a used ticket as lost', async (t) => {

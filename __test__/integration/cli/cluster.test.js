@@ -106,7 +106,7 @@ test('the command line and listLocks() on a sharded cluster', async (t) => {
     const [from, to] = primaries
     const slot = await from.command('CLUSTER', 'KEYSLOT', toRedisKey(keysOn(from)[0]))
     await from.command('CLUSTER', 'SETSLOT', slot, 'MIGRATING', await to.command('CLUSTER', 'MYID'))
-    await assert.rejects(redlock.listLocks(), { code: 'ERR_QUORUM_UNAVAILABLE', message: /is moving the slot/ })
+    await assert.rejects(redlock.listLocks(), { code: 'ERR_QUORUM_UNAVAILABLE', detail: /is moving the slot/ })
     await from.command('CLUSTER', 'SETSLOT', slot, 'STABLE')
   })
 
@@ -137,7 +137,7 @@ test('the command line and listLocks() on a sharded cluster', async (t) => {
     const list = await run('list', 'order:*')
     assert.equal(list.code, 2, list.stdout)
     assert.match(list.stdout, new RegExp(`Locks may be missing: 2 of 3 shards replied.\n +${address} `))
-    await assert.rejects(redlock.listLocks(), { code: 'ERR_QUORUM_UNAVAILABLE', message: new RegExp(address) })
+    await assert.rejects(redlock.listLocks(), { code: 'ERR_QUORUM_UNAVAILABLE', detail: new RegExp(address) })
 
     assert.equal((await run('inspect', keysOn(servers[1])[0])).code, 0)
     assert.equal((await run('inspect', keysOn(servers[2])[0])).code, 2)

@@ -68,7 +68,7 @@ describe('quorlock list, inspect, unlock', () => {
       await waitFor(async () => (await redlock.listLocks(key))[0].heldFor !== undefined) // clocks may differ by a second
       assertPlausibleAge((await redlock.listLocks(key))[0].heldFor)
       const error = await redlock.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
-      assertPlausibleAge(/ held by worker@\S+ for ([\d.]+) s /.exec(error.message)?.[1] * 1000)
+      assertPlausibleAge(/ held by worker@\S+ for ([\d.]+) s /.exec(error.detail)?.[1] * 1000)
       assertPlausibleAge((await runForJson(cluster.urls, 'list', key)).locks[0].heldFor)
       assertPlausibleAge((await runForJson(cluster.urls, 'inspect', key)).permits[0].heldFor)
     })
@@ -147,7 +147,7 @@ describe('quorlock list, inspect, unlock', () => {
     const { locks } = await runForJson(cluster.urls, 'list', `${key}*`)
     assert.equal(locks[0].key, strange, 'scripts get the key as it is')
     const refused = await redlock.acquire(strange, 20_000, { wait: 0 }).catch((error) => error)
-    const shown = [stdout, refused.message]
+    const shown = [stdout, refused.detail]
     for (const command of ['inspect', 'unlock']) {
       const output = await quorlock(cluster.urls, command, strange)
       shown.push(output.stdout, output.stderr)
@@ -274,9 +274,9 @@ describe('quorlock list, inspect, unlock', () => {
     await waitUntilOnAllNodes(cluster, key)
     assert.equal((await quorlock(cluster.urls, 'unlock', key, '--yes')).code, 0)
     const other = await connectAllNodes(t, cluster.urls, AS_OTHER_PROCESS)
-    const { message } = await other.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
-    assert.match(message, /: the lock was force-released by an operator, but has not expired yet on \d of 3 nodes/)
-    assert.doesNotMatch(message, /ffff|held by/)
+    const { detail } = await other.acquire(key, 20_000, { wait: 0 }).catch((error) => error)
+    assert.match(detail, /: the lock was force-released by an operator, but has not expired yet on \d of 3 nodes/)
+    assert.doesNotMatch(detail, /ffff|held by/)
   })
 
   test('quorlock unlock releases only the permit of a semaphore that --permit names', async (t) => {

@@ -80,7 +80,7 @@ describe('listLocks()', () => {
     await servers[1].stop()
     await assert.rejects(redlock.listLocks(), (error) => {
       assert.equal(error.code, 'ERR_QUORUM_UNAVAILABLE')
-      assert.match(error.message, /^could not list the locks: a majority of the nodes is needed, but 2 of 3 failed \(/)
+      assert.match(error.detail, /^could not list the locks: a majority of the nodes is needed, but 2 of 3 failed \(/)
       assert.deepEqual(
         error.votes.map(({ vote, code }) => [vote, code]),
         Array(2).fill(['faulted', 'CONNECT']),
@@ -100,10 +100,12 @@ describe('listLocks()', () => {
     await redlock.acquire('lock:a', 30_000)
     assert.equal((await redlock.listLocks()).length, 1)
     password = () => JSON.parse('wrong')
-    await assert.rejects(redlock.listLocks(), /is unavailable: AUTH the password function of .* failed: SyntaxError/)
+    await assert.rejects(redlock.listLocks(), {
+      detail: /is unavailable: AUTH the password function of .* failed: SyntaxError/,
+    })
     password = () => 'secret'
     await servers[0].command('ACL', 'SETUSER', 'app', '-scan')
-    await assert.rejects(redlock.listLocks(), /NOPERM .*scan/)
+    await assert.rejects(redlock.listLocks(), { detail: /NOPERM .*scan/ })
   })
 
   describe('on a server that also holds a cache', () => {

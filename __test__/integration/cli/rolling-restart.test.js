@@ -45,30 +45,30 @@ describe('after two of three servers have restarted', SIDE_BY_SIDE, () => {
   test('after two of three servers restart, the error of acquire() says when to retry and which setting shortens the wait', async (t) => {
     const { redlock, servers } = await restartAndWaitForShortLocks(t)
     const tooLong = await getAcquireError(redlock, 'a', 300_000)
-    assert.match(tooLong.message, /a lock with a shorter ttl is granted sooner\. Try again in \d+ ms \(/)
-    assert.ok(tooLong.retryAfter > 200_000 && tooLong.retryAfter < 310_000, tooLong.message)
+    assert.match(tooLong.detail, /a lock with a shorter ttl is granted sooner\. Try again in \d+ ms \(/)
+    assert.ok(tooLong.retryAfter > 200_000 && tooLong.retryAfter < 310_000, tooLong.detail)
 
     await servers[2].kill()
     await waitFor(() => countNodes(redlock, 'down') === 1)
     const noSpare = await getAcquireError(redlock, 'a', SHORT_TTL)
-    assert.match(noSpare.message, /A smaller maxTtl shortens the quarantine\. Try again in \d+ ms \(.* has restarted /)
+    assert.match(noSpare.detail, /A smaller maxTtl shortens the quarantine\. Try again in \d+ ms \(.* has restarted /)
 
     await servers[1].kill()
     await waitFor(() => countNodes(redlock, 'down') === 2)
-    assert.doesNotMatch((await getAcquireError(redlock, 'a', SHORT_TTL)).message, /ttl|Try again/i)
+    assert.doesNotMatch((await getAcquireError(redlock, 'a', SHORT_TTL)).detail, /ttl|Try again/i)
   })
 
   test('after two of three servers restart, the error of acquire() explains that a majority of nodes is not enough for now', async (t) => {
     const { redlock, servers } = await restartAndWaitForShortLocks(t)
     await servers[0].command('SET', 'a', 'left behind', 'PX', 60_000)
     assert.match(
-      (await getAcquireError(redlock, 'a', SHORT_TTL)).message,
+      (await getAcquireError(redlock, 'a', SHORT_TTL)).detail,
       /on 1 of 3 nodes .* a lock needs more than a quorum/,
     )
 
     await servers[0].command('CONFIG', 'SET', 'maxmemory', 1)
     assert.match(
-      (await getAcquireError(redlock, 'b', SHORT_TTL)).message,
+      (await getAcquireError(redlock, 'b', SHORT_TTL)).detail,
       /2 of 3 can vote, .* a lock needs more than a quorum/,
     )
   })

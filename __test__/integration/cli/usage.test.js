@@ -50,7 +50,7 @@ test('the command line applies REDIS_PASSWORD when --nodes or --user is given, b
   assert.match(stdout, /^NO LOCKS from here: [\s\S]* AUTH /)
   const service = Redlock.fromEnv({ ...process.env, QUORLOCK_NODES: url })
   t.after(() => service.close())
-  await waitFor(() => service.connect({ timeout: 100 }).catch(({ message }) => message.includes(' AUTH ')))
+  await waitFor(() => service.connect({ timeout: 100 }).catch(({ detail }) => detail.includes(' AUTH ')))
   for (const words of [
     ['--nodes', url],
     ['--user', 'default'],

@@ -70,7 +70,7 @@ test('a call rejects with the votes of the nodes and the error of the fallback i
   ]) {
     await assert.rejects(call, (error) => {
       assert.ok(error instanceof QuorumUnavailableError)
-      assert.match(error.message, /the fallback has failed: .*no database/)
+      assert.match(error.detail, /the fallback has failed: .*no database/)
       assert.equal(error.cause.cause.message, 'no database')
       assert.deepEqual([error.votes.length, error.votes[0].vote], [3, 'faulted'])
       return true

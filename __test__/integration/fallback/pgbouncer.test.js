@@ -105,7 +105,7 @@ describe('statement pooling', () => {
   test('a Postgres lock fails with an explanation behind PgBouncer in statement pooling mode', async (t) => {
     const { provider } = openProvider(t, bouncer.url)
     await assert.rejects(provider.tryAcquire(uniqueKey(), 60_000), (error) => {
-      assert.match(error.message, /transaction blocks not allowed in statement pooling mode/)
+      assert.match(error.detail, /transaction blocks not allowed in statement pooling mode/)
       return error instanceof QuorumUnavailableError
     })
   })

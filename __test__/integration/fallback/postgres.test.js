@@ -52,7 +52,7 @@ test('the error for a contended Postgres lock says that another caller holds it,
   await warmUp(pool)
   const error = await other.acquire(key, 5000, { wait: 2000 }).catch((reason) => reason)
   assert.ok(error instanceof LockContendedError, String(error))
-  assert.match(error.message, /held by another session in Postgres after \d+ attempts$/)
+  assert.match(error.detail, /held by another session in Postgres after \d+ attempts$/)
   assert.equal(pool.idleCount, pool.totalCount)
 })
 
@@ -142,7 +142,7 @@ test('a Postgres lock call times out when the pool is exhausted, and a connectio
     () => provider.withLock(uniqueKey(), 1000, assert.fail, { wait: 50 }),
   ]) {
     await assert.rejects(call(), (error) => {
-      assert.match(error.message, /Postgres is unavailable.*the pool had no connection within \d+ ms/)
+      assert.match(error.detail, /Postgres is unavailable.*the pool had no connection within \d+ ms/)
       assert.deepEqual(
         error.votes.map(({ node, vote, code }) => [node, vote, code]),
         [['postgres', 'faulted', 'TIMEOUT']],
@@ -203,7 +203,7 @@ test('a call that Postgres does not answer in time is refused, and leaves no loc
   const unblock = await blockLockQueries(t)
   const silent = withTimeout(60_000, provider.acquire(uniqueKey(), 1000, { wait: 0 }))
   await assert.rejects(silent, (error) => {
-    assert.match(error.message, /Postgres is unavailable after 1 attempt.*no answer within 200 ms/)
+    assert.match(error.detail, /Postgres is unavailable after 1 attempt.*no answer within 200 ms/)
     return isTimeout(error)
   })
   await unblock()

@@ -37,7 +37,7 @@ async function assertBothGrant(t, urls, keyPrefix = '') {
 /** Fails unless the client gets no lock, doctor says so, and both give this advice. Resolves with doctor's screen. */
 async function assertBothAdvise(t, urls, keyPrefix, advice, options = {}) {
   const { error, code, screen } = await askClientAndDoctor(t, urls, keyPrefix, options)
-  assert.match(String(error?.message), advice)
+  assert.match(String(error?.detail), advice)
   assert.ok(code === 2 && screen.startsWith('NO LOCKS'), screen)
   assert.match(screen, advice)
   assert.doesNotMatch(screen, / DOWN /, 'the server accepts connections')

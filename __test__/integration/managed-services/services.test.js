@@ -54,8 +54,10 @@ describe('managed services', { concurrency: 2 }, () => {
     await Promise.all(both.map((redlock) => redlock.withLock('order', 20_000, () => sleep(200), { wait: 60_000 })))
 
     const fenced = await connectRedlock(t, url, { keyPrefix, fencing: true })
-    await assert.rejects(fenced.acquire('fenced', 5000, { wait: 0 }), /not allowed from script/)
-    await assert.rejects(both[0].acquire('order', 60_000, { wait: 0, shared: true }), /not allowed from script/)
+    await assert.rejects(fenced.acquire('fenced', 5000, { wait: 0 }), { detail: /not allowed from script/ })
+    await assert.rejects(both[0].acquire('order', 60_000, { wait: 0, shared: true }), {
+      detail: /not allowed from script/,
+    })
     // The failed call has left no key behind.
     await both[0].withLock('order', 20_000, () => {}, { wait: 20_000 })
   })

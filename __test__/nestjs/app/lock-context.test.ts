@@ -100,7 +100,7 @@ for (const [method, call] of Object.entries(calls)) {
 
       const error = await failureOf(call(redlock, 'lock:order', () => orders.pay(() => {})))
       assert.equal(error.reentrant, true)
-      assert.ok(error.message.includes(`Orders.pay was called from within ${method}(), which holds it`), error.message)
+      assert.ok(error.detail.includes(`Orders.pay was called from within ${method}(), which holds it`), error.detail)
     })
 
     test(`a poller that schedules its next round in a callback of ${subject} does not keep its earlier locks in memory`, async (t) => {

@@ -46,7 +46,7 @@ test('a locked method that awaits another method with the same key gets a reentr
   const { orders, warnings } = await startApp(t)
   const error = await failureOf(orders.pay(() => orders.charge(() => orders.ship())))
   assert.deepEqual([error.code, error.reentrant], ['ERR_LOCK_CONTENDED', true])
-  assert.match(error.message, /Orders\.ship was called from within Orders\.pay, which holds it/)
+  assert.match(error.detail, /Orders\.ship was called from within Orders\.pay, which holds it/)
   assert.equal(warnings().length, 1)
   assert.match(`${warnings()[0]}`, /Orders\.ship .* Orders\.pay/)
 })

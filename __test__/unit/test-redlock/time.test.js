@@ -123,7 +123,7 @@ test('locking and close() work on both a TestRedlock and a Redlock while node:te
 test('the error of a timed-out call says how long it waited, and that this process holds the lock', async (t) => {
   const redlock = open(t)
   const lock = await redlock.acquire('key', 60_000)
-  const refused = redlock.acquire('key', 1000, { wait: 2000 }).catch(({ message }) => message)
+  const refused = redlock.acquire('key', 1000, { wait: 2000 }).catch(({ detail }) => detail)
   await redlock.advance(2000)
   assert.match(await refused, /: held by this process after 1 attempt in 2\.0 s$/)
   await lock.release()
@@ -134,7 +134,7 @@ test('the error for a lock that expired without renewal suggests renew: true, an
   const { signal } = await redlock.acquire('e', 2000)
   await redlock.advance(2000)
   const text = 'lost the lock "e": it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
-  assert.deepEqual([signal.reason.reason, signal.reason.message], ['expired', text])
+  assert.deepEqual([signal.reason.reason, signal.reason.detail], ['expired', text])
 })
 
 test('the errors from extend() and throwIfLost both say that an expired lock reached the end of its TTL, and suggest renew: true', async (t) => {
@@ -143,11 +143,11 @@ test('the errors from extend() and throwIfLost both say that an expired lock rea
 
   const lock = await redlock.acquire('e', 2000)
   await redlock.advance(2000)
-  await assert.rejects(lock.extend(), { message: `could not extend the lock "e": ${explanation}` })
+  await assert.rejects(lock.extend(), { detail: `could not extend the lock "e": ${explanation}` })
 
   const outlive = () => redlock.advance(2000)
   await assert.rejects(redlock.withLock('f', 2000, outlive, { renew: false, throwIfLost: true }), {
-    message: `lost the lock "f" before its release: ${explanation}`,
+    detail: `lost the lock "f" before its release: ${explanation}`,
   })
 })
 
@@ -158,7 +158,7 @@ test('extend() says that the lock expired after its TTL, even if a blocked event
   const lock = await redlock.acquire('e', 1000)
   blockEventLoop(1100)
   await assert.rejects(lock.extend(), {
-    message: /^could not extend the lock "e": it expired after its ttl of 1000 ms/,
+    detail: /^could not extend the lock "e": it expired after its ttl of 1000 ms/,
   })
 })
 
