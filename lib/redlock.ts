@@ -173,8 +173,9 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
   /**
    * Finds the locks of all processes that use this `keyPrefix`, oldest first. This is expensive, because every node
    * scans all of its keys, for up to ten minutes. If other data shares the server, pass a pattern that matches only
-   * locks, also because any expiring value of 32 hexadecimal digits looks like one. A lock whose expiry somebody has
-   * removed is only found if at most 1,000 matching keys have no expiry.
+   * locks. A lock whose expiry somebody has removed is only found if at most 1,000 matching keys have no expiry.
+   *
+   * A key that may be another library's lock, because its value is 32 hexadecimal digits, is listed without an `id`.
    *
    * @example
    * ```ts

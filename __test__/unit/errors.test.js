@@ -30,8 +30,14 @@ test('the `result` property of a LockLostError is not enumerable, so that logger
   assert.ok(!Object.keys(error).includes('result'))
 })
 
-test('error.votes does not reveal the value of a Redis key unless a lock client wrote that value', () => {
-  const texts = ['a customer record', `${'e'.repeat(32)} `, `${'e'.repeat(32)} Jane Doe`, `x${'e'.repeat(32)}`]
+test('error.votes does not reveal the value of a Redis key unless quorlock wrote that value', () => {
+  const texts = [
+    'a customer record',
+    'e'.repeat(32),
+    `${'e'.repeat(32)} `,
+    `${'e'.repeat(32)} Jane Doe`,
+    `x${'e'.repeat(32)}`,
+  ]
   for (const holder of texts) {
     assert.deepEqual(decodeVotes([{ node: 0, vote: 1, holder }], ['n0']), [{ node: 'n0', vote: 'refused' }])
   }
@@ -87,7 +93,7 @@ test('the error for a key under a shared lock names the processes that share it'
   assert.equal(text(true), `${by}. This process is one of the holders${votes}`)
 })
 
-const inMemory = decodeVotes([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'])
+const inMemory = decodeVotes([{ node: 0, vote: 1, holder: 'e'.repeat(32) }], ['memory'], true)
 const heldInMemory = (advice) =>
   `could not lock "k": held by another caller on 1 of 3 nodes after 1 attempt. ${advice} (memory refused, held by eeeeeeee)`
 

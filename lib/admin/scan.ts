@@ -3,7 +3,7 @@
 // Each node is scanned on its own, and yields `StoredLock`s. The nodes can disagree, for example while a lock is being
 // acquired or released, so the results are then merged into one `ScannedLock` per key, from what most nodes have.
 //
-// `npx quorlock list --json` and `inspect --json` print these objects as they are, so their field names are public.
+// `npx quorlock list --json` and `inspect --json` print these objects, so their field names are public.
 
 import { isDeepStrictEqual } from 'node:util'
 import type { NodeConfig } from '../../src/binding/binding'
@@ -15,7 +15,7 @@ import type { Settings } from '../options/options'
 import { now, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import { TICK_INFIX } from '../storage/key-layout'
-import { computeHeldFor, type LockValue, parseLockValue } from '../storage/lock-value'
+import { computeHeldFor, mayBeLock, parseLockValue } from '../storage/lock-value'
 import { getPartitionPrefix } from '../storage/partitions'
 import type { FoundLock } from '../types'
 import {
@@ -63,6 +63,7 @@ const PTTL_NO_KEY = -2
 
 /** What one node stores under a key. */
 export interface StoredLock {
+  /** It may be another program's secret, so it must not be shown unless `parseLockValue` accepts it. */
   value: string
   /** The time until the key expires, in milliseconds. Infinity if it never does. */
   remaining: number
@@ -73,7 +74,8 @@ export interface StoredLock {
 /** One holder of a lock, according to the nodes. */
 export interface Holder {
   value: string
-  id: string
+  /** Undefined unless quorlock has written the value. */
+  id: string | undefined
   heldBy: string | undefined
   /** How long it has held the lock, in milliseconds, if that is known. */
   heldFor: number | undefined
@@ -199,7 +201,7 @@ function toFoundLock(lock: ScannedLock, holder: Holder, keyPrefix: string): Foun
   const found: FoundLock = {
     key: lock.key.slice(keyPrefix.length),
     permit: lock.permit,
-    ...parseHolderValue(holder.value),
+    ...parseLockValue(holder.value),
     shared: lock.shared,
     remaining: lock.remaining,
     nodeCount: holder.nodeCount,
@@ -335,7 +337,7 @@ async function readLocks(node: AdminConnection, candidates: readonly Candidate[]
   const values = await sendForEach(node, candidates, ({ key }) => ['GETRANGE', key, 0, MAX_VALUE_BYTES - 1])
   const locks = candidates.flatMap(({ key, remaining }, i) => {
     const value = values[i]
-    return typeof value === 'string' && parseLockValue(value) !== null ? [{ key, value, remaining }] : []
+    return typeof value === 'string' && mayBeLock(value) ? [{ key, value, remaining }] : []
   })
 
   return addSharedHolders(node, locks, ({ key }) => key)
@@ -404,7 +406,7 @@ function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): Sca
     const lock = mostCommon(copies, idTime)
     if (lock === null) return []
 
-    const { id, heldBy, inTransit } = parseHolderValue(lock.value)
+    const { id, heldBy, inTransit } = parseLockValue(lock.value) ?? {}
     const heldFor = computeHeldFor(id, heldBy, idTime)
     return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, heldFor, inTransit }]
   })
@@ -413,18 +415,13 @@ function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): Sca
 /** Locks of unknown age come last. */
 function sortByAge(locks: ScannedLock[]): ScannedLock[] {
   // An id begins with its timestamp, so the order of ids is the order of age.
-  const toSortKey = (lock: ScannedLock) => `${lock.heldFor === undefined ? 1 : 0} ${lock.id} ${lock.key}`
+  const toSortKey = (lock: ScannedLock) => `${lock.heldFor === undefined ? 1 : 0} ${lock.value} ${lock.key}`
   return locks.sort((a, b) => (toSortKey(a) < toSortKey(b) ? -1 : 1))
 }
 
 function parsePermitKey(redisKey: string): { key: string; permit: number } {
   const [key = redisKey, permit = 0] = redisKey.split(loadNative().PERMIT_INFIX)
   return { key, permit: Number(permit) }
-}
-
-/** The members of a shared set are not checked when they are read. One that we cannot parse counts as a bare id. */
-function parseHolderValue(value: string): LockValue {
-  return parseLockValue(value) ?? { id: value }
 }
 
 /**
@@ -465,7 +462,7 @@ function isSameLock(a: StoredLock, b: StoredLock): boolean {
  */
 function mergeSharedHolders(holderLists: readonly string[][], idTime: number | undefined): Holder[] {
   const holders = [...new Set(holderLists.flat())].sort().map((value): Holder => {
-    const { id, heldBy } = parseHolderValue(value)
+    const { id, heldBy } = parseLockValue(value) ?? {}
     const nodeCount = holderLists.filter((list) => list.includes(value)).length
     return { value, id, heldBy, heldFor: computeHeldFor(id, heldBy, idTime), nodeCount }
   })

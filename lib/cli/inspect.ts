@@ -13,6 +13,8 @@ import {
   formatForeignValue,
   formatHolder,
   formatPatternHint,
+  NO_NAME,
+  NO_NAME_HINT,
 } from './key-messages'
 import {
   isForeign,
@@ -24,11 +26,11 @@ import {
   readKey,
 } from './keys'
 import { connectNodes } from './nodes'
-import { formatDuration, formatTable, formatTimeOfDay, print, type TableRow, wrap } from './print'
+import { formatDuration, formatTable, formatTimeOfDay, print, printFindings, type TableRow, wrap } from './print'
 
 /** A taken permit, with what its value says about the holder. `--json` prints these names. */
 type InspectedPermit = MergedPermit & {
-  /** Undefined if the value is not that of a lock. */
+  /** Undefined unless quorlock has written the value. */
   id: string | undefined
   heldBy: string | undefined
   /** For how long the lock has been held, in milliseconds. */
@@ -83,7 +85,9 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
   }
   lines.push(formatTable(['NODE', 'VALUE', 'TIME LEFT'], states.flatMap(toTableRows)))
 
-  print(options.json ? JSON.stringify({ key, permits, nodes: states }) : lines.join('\n'))
+  if (options.json) printFindings({ key, permits, nodes: states })
+  else print(lines.join('\n'))
+
   if (!hasMajority) return 2
   return permits.some(isForeign) ? 1 : 0
 }
@@ -94,7 +98,7 @@ function inspectPermits(states: KeyState[], serverTime: number | undefined): Ins
     .flatMap((permit) => mergePermit(states, permit, serverTime) ?? [])
     .map((merged) => {
       const { id, heldBy, inTransit } = parseLockValue(merged.value) ?? {}
-      const heldFor = id === undefined ? undefined : computeHeldFor(id, heldBy, serverTime)
+      const heldFor = computeHeldFor(id, heldBy, serverTime)
       return { ...merged, id, heldBy, heldFor, inTransit }
     })
 }
@@ -104,15 +108,15 @@ function formatLock({ value, id, heldBy, heldFor, remaining, sharedBy, inTransit
   if (value === REVOKED_ID)
     return `FORCE-RELEASED by an operator; free at ${formatTimeOfDay(remaining)} (in ${timeLeft})`
   if (inTransit) return `IN TRANSIT to whoever has its ticket; ${timeLeft} left`
-  if (id === undefined) return `HELD by another program, value ${JSON.stringify(value)}, ${timeLeft} left`
+  if (id === undefined) return `HELD by another program; ${timeLeft} left\n${NO_NAME_HINT}`
 
   const status = sharedBy === undefined ? 'HELD' : 'SHARED'
   const since = heldFor === undefined ? '' : ` for ${formatDuration(heldFor)}, since ${formatTimeOfDay(-heldFor)}`
-  return `${status} by ${formatHolder({ id, heldBy, sharedBy })}${since}; ${timeLeft} left`
+  return `${status} by ${formatHolder({ heldBy, sharedBy })}${since}; ${timeLeft} left`
 }
 
 function formatSharedHolders(holders: Holder[]): string {
-  const rows = holders.map((holder) => [holder.heldBy ?? holder.id, formatDuration(holder.heldFor), holder.nodeCount])
+  const rows = holders.map((holder) => [holder.heldBy ?? NO_NAME, formatDuration(holder.heldFor), holder.nodeCount])
   return formatTable(['SHARED BY', 'FOR', 'NODES'], rows)
 }
 
@@ -122,7 +126,7 @@ function toTableRows({ node, error, permits }: KeyState): TableRow[] {
 
   return permits.map(({ value, remaining, sharedBy }) => [
     node,
-    sharedBy === undefined ? value.slice(0, 32) : `shared by ${sharedBy.length}`,
+    sharedBy === undefined ? (parseLockValue(value)?.id ?? '(not shown)') : `shared by ${sharedBy.length}`,
     formatDuration(remaining),
   ])
 }

@@ -3,7 +3,7 @@
 
 import { type AdminNode, isInCluster } from '../admin/connection'
 import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
-import { parseLockValue } from '../storage/lock-value'
+import { mayBeLock, parseLockValue } from '../storage/lock-value'
 import { getPermitKey, isForeign, type KeyState, type MergedPermit, readKey } from './keys'
 import { formatPrefix, readMemberships } from './membership'
 import { CLUSTER_HINT } from './nodes'
@@ -12,15 +12,18 @@ import { formatNames, pluralize } from './print'
 /** The expiry that we suggest for a lock that has none. It equals the default of `maxTtl`. */
 const SUGGESTED_EXPIRY_MS = 60_000
 
+/** Stands for the holder of a value that quorlock has not written. */
+export const NO_NAME = '(no name)'
+export const NO_NAME_HINT = "A key whose holder has no name may be another library's lock, or other data."
+
 interface HeldLock {
-  id: string
   heldBy?: string | undefined
   sharedBy?: unknown[] | undefined
 }
 
 /** For example `orders@pod-7f9c:17 and 2 others`. */
-export function formatHolder({ id, heldBy, sharedBy = [] }: HeldLock): string {
-  const name = heldBy ?? `the lock ${id}`
+export function formatHolder({ heldBy, sharedBy = [] }: HeldLock): string {
+  const name = heldBy ?? NO_NAME
   const otherCount = sharedBy.length - 1
   return otherCount > 0 ? `${name} and ${pluralize(otherCount, 'other')}` : name
 }
@@ -34,7 +37,8 @@ export function formatHolder({ id, heldBy, sharedBy = [] }: HeldLock): string {
  */
 export function formatForeignValue(foreign: MergedPermit, key: string, states: KeyState[]): string {
   const { permit, type, value, remaining } = foreign
-  const isLock = type === 'string' && parseLockValue(value) !== null
+  const isLock = type === 'string' && mayBeLock(value)
+  const isOurs = parseLockValue(value) !== null
   const copies = states.flatMap(({ node, permits }) =>
     permits
       .filter((stored) => stored.permit === permit && isForeign(stored))
@@ -43,7 +47,7 @@ export function formatForeignValue(foreign: MergedPermit, key: string, states: K
 
   let kind = `a ${type}`
   if (type === 'string') {
-    kind = isLock ? 'a lock' : 'a string'
+    kind = isOurs ? 'a lock' : 'a string'
     if (remaining === Infinity) kind += ' without expiry'
   }
 
@@ -52,7 +56,8 @@ export function formatForeignValue(foreign: MergedPermit, key: string, states: K
   const blocksQuorum = copies.length >= states.length / 2
   const effect = blocksQuorum ? 'Every call for this key fails.' : 'Calls for this key need the other nodes.'
   const lines = [`${status}: ${kind}, on ${sameValueCount} of ${states.length} nodes. ${effect}`]
-  if (type === 'string') lines.push(`value ${JSON.stringify(value)}`)
+  if (isOurs) lines.push(`value ${JSON.stringify(value)}`)
+  else if (isLock) lines.push(NO_NAME_HINT)
 
   const where = copies.length === states.length ? 'each node' : copies.map(({ node }) => node).join(' and ')
   const quotedKey = JSON.stringify(getPermitKey(key, permit))

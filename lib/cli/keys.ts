@@ -1,5 +1,5 @@
 // Reads what each node stores under one key, for `inspect` and `unlock`. `key-messages.ts` has the texts that describe
-// the result. `inspect --json` prints these objects as they are, so their property names are public.
+// the result. `inspect --json` prints these objects, so their property names are public.
 
 import { type AdminNode, getFailureMessage, isErrorReply, send } from '../admin/connection'
 import {

@@ -4,9 +4,9 @@ import { findLocks, MAX_PERSISTENT_KEYS, SCAN_TIMEOUT_MS, type ScannedLock } fro
 import { validateKey } from '../options/keys'
 import { REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
-import { formatHolder } from './key-messages'
+import { formatHolder, NO_NAME, NO_NAME_HINT } from './key-messages'
 import { CLUSTER_HINT, connectNodes } from './nodes'
-import { formatDefinitions, formatDuration, formatTable, print } from './print'
+import { formatDefinitions, formatDuration, formatTable, print, printFindings } from './print'
 
 /** The scan of a node stops once it has found this many locks. */
 const MAX_LOCKS = 10_000
@@ -32,7 +32,7 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
 
   if (options.json) {
     const outcomes = scans.map(({ node, error, skipsPersistentKeys }) => ({ node, error, skipsPersistentKeys }))
-    print(JSON.stringify({ locks, isLimited: isTruncated || isSingleShard, nodes: outcomes }))
+    printFindings({ locks, isLimited: isTruncated || isSingleShard, nodes: outcomes })
     return code
   }
 
@@ -47,6 +47,7 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
     lines.push(pattern === '*' ? 'There are no locks.' : `No locks match ${JSON.stringify(pattern)}.`)
   }
 
+  if (locks.some(({ id }) => id === undefined)) lines.push(NO_NAME_HINT)
   if (locks.some(({ remaining }) => remaining === Infinity)) {
     lines.push('A lock that never expires can block its key. For advice, run npx quorlock inspect KEY')
   }
@@ -79,5 +80,5 @@ function formatHeldBy(lock: ScannedLock): string {
   if (lock.value === REVOKED_ID) return 'force-released'
   if (lock.inTransit) return 'in transit'
   if (lock.sharedBy !== undefined) return `shared by ${formatHolder(lock)}`
-  return lock.heldBy ?? lock.id
+  return lock.heldBy ?? NO_NAME
 }

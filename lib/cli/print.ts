@@ -1,6 +1,7 @@
 // Terminal output that the commands share: tables, wrapped text, durations and times of day.
 
 import { escapeControlChars } from '../errors/describe'
+import { parseLockValue } from '../storage/lock-value'
 
 const LINE_WIDTH = 100
 
@@ -14,6 +15,13 @@ export type TableRow = (string | number)[]
 /** Prints lines to stdout. Control characters are escaped, because keys and values may come from anyone. */
 export function print(text: string): void {
   process.stdout.write(`${text.split('\n').map(escapeControlChars).join('\n')}\n`)
+}
+
+/** Prints what a query has found as JSON, without the values that quorlock has not written. */
+export function printFindings(findings: object): void {
+  print(
+    JSON.stringify(findings, (name, value) => (name === 'value' && parseLockValue(value) === null ? undefined : value)),
+  )
 }
 
 /** Aligns the rows in columns below the header. */

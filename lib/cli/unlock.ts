@@ -12,7 +12,7 @@ import { escapeControlChars } from '../errors/describe'
 import { validateInteger } from '../errors/validate'
 import { validateKey } from '../options/keys'
 import { loadNative } from '../runtime/load-native'
-import { computeHeldFor, type LockValue, parseLockValue, REVOKED_ID } from '../storage/lock-value'
+import { computeHeldFor, type LockValue, mayBeLock, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
   findClusterHint,
@@ -21,6 +21,7 @@ import {
   formatForeignValue,
   formatHolder,
   formatPatternHint,
+  NO_NAME_HINT,
 } from './key-messages'
 import {
   getPermitKey,
@@ -128,18 +129,18 @@ async function unlock(keyspace: Keyspace, target: Target, options: CommonOptions
   if (held.value === REVOKED_ID)
     return { code: 0, text: `The lock has already been force-released; ${formatFreeAt(held.remaining)}.` }
 
-  const lockValue = parseLockValue(held.value)
-  if (lockValue === null) {
+  if (!mayBeLock(held.value)) {
     const remaining = formatDuration(held.remaining)
     const text = `${key} does not hold a quorlock lock, so nothing was changed. It expires in ${remaining}.`
     return { code: 1, text }
   }
 
+  const lockValue = parseLockValue(held.value)
   if (!options.json) print(formatConsequences(held, lockValue, await readServerTime(nodes)))
   if (!options.yes && !(await confirm(name))) return { code: 1, text: 'Nothing was changed.' }
 
   const permitKey = getPermitKey(redisKey, permit)
-  return lockValue.inTransit ? deleteTicket(nodes, permitKey, held.value) : revoke(nodes, permitKey, held.value)
+  return lockValue?.inTransit ? deleteTicket(nodes, permitKey, held.value) : revoke(nodes, permitKey, held.value)
 }
 
 /** There is nothing to revoke. Checks whether the operator may have meant another permit, key or prefix. */
@@ -163,7 +164,16 @@ async function explainFreePermit(
   return { code: 0, text: lines.filter((line) => line !== undefined).join('\n') }
 }
 
-function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime: number | undefined): string {
+function formatConsequences(held: MergedPermit, lockValue: LockValue | null, serverTime: number | undefined): string {
+  if (lockValue === null) {
+    return [
+      `Held by another program. ${NO_NAME_HINT}`,
+      'Force-releasing it:',
+      '  1  overwrites its value for good',
+      `  2  nobody else can acquire it until it expires, in ${formatDuration(held.remaining)}`,
+    ].join('\n')
+  }
+
   const { id, heldBy, shared, inTransit } = lockValue
   if (inTransit) {
     return [
@@ -173,7 +183,7 @@ function formatConsequences(held: MergedPermit, lockValue: LockValue, serverTime
     ].join('\n')
   }
 
-  const holder = formatHolder({ id, heldBy, sharedBy: held.sharedBy })
+  const holder = formatHolder({ heldBy, sharedBy: held.sharedBy })
   const heldForMs = computeHeldFor(id, heldBy, serverTime)
   const heldFor = heldForMs === undefined ? '' : ` for ${formatDuration(heldForMs)}`
   const abort = shared ? 'the signals of all holders abort' : "the holder's signal aborts"

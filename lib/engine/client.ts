@@ -443,7 +443,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   #handleUnconfirmedTransfer(slot: number): void {
     const { votes } = takeDetail(this.#nativeClient, slot)
     const lease = this.#slots.leases.get(slot)
-    if (lease !== undefined) lease.transferVotes = decodeVotes(votes, this.names)
+    if (lease !== undefined) lease.transferVotes = decodeVotes(votes, this.names, this.isInMemory)
 
     this.#handleReleased(slot, 'unknown')
   }
@@ -479,11 +479,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
     if (kind === RecordKind.Contended && call.kind === 'try' && !detail.foreign) {
-      call.resolve(new Refusal(detail.attempts, decodeHolder(detail.holder)?.holder))
+      call.resolve(new Refusal(detail.attempts, decodeHolder(detail.holder, this.isInMemory)?.holder))
     } else if (kind === RecordKind.Connected) {
       call.resolve(undefined)
     } else if (kind === RecordKind.Inspected) {
-      call.resolve(decodeInspections(detail.inspections ?? [], this.names))
+      call.resolve(decodeInspections(detail.inspections ?? [], this))
     } else {
       call.resolve(rejectWithAsyncStack(() => decodeFailure(this, call, kind, detail)))
     }
@@ -504,7 +504,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
     // After a release, the engine may already have given the slot to another call, whose details we must not take.
     const { votes } = lease.isReleased ? NO_DETAIL : takeDetail(this.#nativeClient, slot)
-    if (!lease.markLost(reason, decodeVotes(votes, this.names))) return
+    if (!lease.markLost(reason, decodeVotes(votes, this.names, this.isInMemory))) return
 
     const isCutShort = !lease.isReleased && !this.isInMemory && this.#nativeClient.isCutShort(slot)
     this.#completionQueue.afterBatch(() => {

@@ -56,6 +56,7 @@ interface ClientView {
   readonly settings: Settings
   readonly names: readonly string[]
   readonly hasQuorum: boolean
+  readonly isInMemory: boolean
   findSlot(key: LockKey, id?: string, shared?: boolean): number | undefined
 }
 
@@ -91,7 +92,7 @@ export function decodeFailure(
   kind: FailureKind,
   detail: binding.CallDetail,
 ): LockError {
-  return markHolder(createError(client, call, kind, detail), decodeHolder(detail.holder)?.holder)
+  return markHolder(createError(client, call, kind, detail), decodeHolder(detail.holder, client.isInMemory)?.holder)
 }
 
 function createError(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): LockError {
@@ -101,7 +102,7 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
   const { native } = client.settings
   const { attempts, waitCause, hasYoungVoters, foreign, idTime } = detail
   const retryAfter = detail.retryAfter == null ? undefined : Math.ceil(detail.retryAfter)
-  const votes = decodeVotes(detail.votes, names)
+  const votes = decodeVotes(detail.votes, names, client.isInMemory)
   const failure = { attempts, retryAfter, waitCause, hasYoungVoters, foreign, votes }
 
   if (kind === RecordKind.ConnectFailed) return connectTimeoutError(call.ttl, failure, names.length, native.quorum)
@@ -127,17 +128,20 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
   if (kind === RecordKind.Undecided && (hasTicket || !foreign)) return undecidedError(key, failure, hasTicket)
   if (hasTicket) return ticketLostError(key, failure)
 
-  const holder = decodeHolder(detail.holder)
+  const holder = decodeHolder(detail.holder, client.isInMemory)
   const isOwn = client.findSlot(key, holder?.shared ? undefined : holder?.holder, holder?.shared) !== undefined
 
   const contention = { ...failure, behind, holder, isOwn, idTime, waited }
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.holdOptions)
 }
 
-export function decodeInspections(details: binding.InspectionDetail[], names: readonly string[]): Inspection[] {
+export function decodeInspections(
+  details: binding.InspectionDetail[],
+  { names, isInMemory }: ClientView,
+): Inspection[] {
   return details.map(({ node, held, value, remaining, notALock, failure }) => {
     const inspection: Inspection = { node: names[node] as string, isHeld: held, shared: false }
-    if (value != null) Object.assign(inspection, parseLockValue(value) ?? { id: value })
+    Object.assign(inspection, parseLockValue(value, isInMemory))
     if (remaining != null) inspection.remaining = remaining
     if (notALock != null) inspection.error = `NOT_A_LOCK ${notALock}`
     if (failure != null) setFault(inspection, failure)

@@ -20,36 +20,42 @@ const SHOWN_ID_CHARS = 8
 // -- Decoding
 
 /**
- * Converts the addon's votes to public ones. A value that is not a lock's is left out, since it may be confidential.
+ * Converts the addon's votes to public ones. A value that quorlock has not written is left out, since it may be
+ * confidential.
  *
  * @param names the names of the nodes
+ * @param isInMemory see `parseLockValue`
  */
-export function decodeVotes(details: readonly VoteDetail[], names: readonly string[]): readonly Vote[] {
-  return Object.freeze(details.map((detail) => decodeVote(detail, names)))
+export function decodeVotes(
+  details: readonly VoteDetail[],
+  names: readonly string[],
+  isInMemory = false,
+): readonly Vote[] {
+  return Object.freeze(details.map((detail) => decodeVote(detail, names, isInMemory)))
 }
 
-export function decodeHolder(detail: HolderDetail | undefined): Holder | undefined {
-  const fields = detail && decodeHolderFields(detail)
+export function decodeHolder(detail: HolderDetail | undefined, isInMemory: boolean): Holder | undefined {
+  const fields = detail && decodeHolderFields(detail, isInMemory)
   return fields?.holder === undefined ? undefined : { ...fields, holder: fields.holder }
 }
 
 type Writable<T> = { -readonly [Field in keyof T]: T[Field] }
 
-function decodeVote(detail: VoteDetail, names: readonly string[]): Vote {
+function decodeVote(detail: VoteDetail, names: readonly string[], isInMemory: boolean): Vote {
   const { code, message, remaining } = detail
 
   // The casts rely on the addon, which reports only valid indexes and known codes.
   const vote: Writable<Vote> = { node: names[detail.node] as string, vote: VOTE_KINDS[detail.vote] as Vote['vote'] }
   if (code != null) vote.code = code as VoteCode
   if (message != null) vote.message = message
-  Object.assign(vote, decodeHolderFields(detail))
+  Object.assign(vote, decodeHolderFields(detail, isInMemory))
   if (remaining != null) vote.remaining = remaining
 
   return Object.freeze(vote)
 }
 
-function decodeHolderFields(detail: Pick<VoteDetail, 'holder' | 'key'>): Partial<Holder> {
-  const value = parseLockValue(detail.holder)
+function decodeHolderFields(detail: Pick<VoteDetail, 'holder' | 'key'>, isInMemory: boolean): Partial<Holder> {
+  const value = parseLockValue(detail.holder, isInMemory)
 
   const holder: Writable<Partial<Holder>> = {}
   if (detail.key != null) holder.key = detail.key

@@ -66,7 +66,7 @@ export interface Vote {
   /** A description of the problem. It never contains a password. */
   readonly message?: string
 
-  /** The {@link Lock.id} of the lock that holds the key on this node. */
+  /** The {@link Lock.id} of the lock that holds the key on this node. It is absent if another program has the key. */
   readonly holder?: string
 
   /** The key that the node refused. If it refused several, this is one of them. */
@@ -93,7 +93,7 @@ export interface Inspection {
   /** Whether the key is held on this node. If the node did not reply, this is meaningless, and `error` says why. */
   isHeld: boolean
 
-  /** The holder's {@link Lock.id}, or the value that another program has stored under the key. */
+  /** The holder's {@link Lock.id}. It is absent if another program has the key, whose value may be confidential. */
   id?: string
 
   /** The holder's service, host and process id, as in {@link Vote.heldBy}. */
@@ -244,8 +244,11 @@ export interface FoundLock {
   /** Present if the key is in transit, see {@link TransferableLock.transfer}. `id` then identifies its ticket. */
   inTransit?: true
 
-  /** The holder's {@link Lock.id}. */
-  id: string
+  /**
+   * The holder's {@link Lock.id}. It is absent if quorlock has not written the key, which may then be another library's
+   * lock, or other data that looks like one.
+   */
+  id?: string
 
   /**
    * The holder's service, host and process id, as in {@link Vote.heldBy}. It is absent if the key is in transit, or was

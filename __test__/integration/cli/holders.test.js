@@ -8,6 +8,7 @@ const assert = require('node:assert/strict')
 const { spawn, spawnSync } = require('node:child_process')
 const { once } = require('node:events')
 const { describe, test } = require('node:test')
+const { inspect } = require('node:util')
 const { waitUntilFree, waitUntilOnAllNodes } = require('../../faults/fault')
 const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../../helpers/quorlock')
@@ -136,6 +137,42 @@ describe('quorlock list, inspect, unlock', () => {
     assert.match((await quorlock(urls, 'list', 'lock:12000')).stdout, /^lock:12000 .* 1 of 1$/m)
   })
 
+  test("no query shows any part of another program's value", async (t) => {
+    const prefix = uniqueKey()
+    const redlock = await connectAllNodes(t, cluster.urls)
+    const [token, text] = ['5f4dcc3b5aa765d61d8327deb882cf99', 'made-up-bearer-token']
+    const keys = {
+      token: [token, 'PX', 600_000],
+      text: [text, 'PX', 600_000],
+      lastingToken: [token],
+      lastingText: [text],
+    }
+    for (const [name, value] of Object.entries(keys)) await cluster.all('SET', `${prefix}:${name}`, ...value)
+
+    const shown = [await redlock.listLocks(`${prefix}:*`)]
+    for (const format of [[], ['--json']]) shown.push(await quorlock(cluster.urls, 'list', `${prefix}:*`, ...format))
+    for (const key of Object.keys(keys).map((name) => `${prefix}:${name}`)) {
+      const commands = [['inspect'], ['inspect', '--json'], ['unlock']]
+      shown.push(await Promise.all(commands.map((words) => quorlock(cluster.urls, ...words, key))))
+      shown.push(
+        await redlock.inspectLock(key),
+        await redlock.acquire(key, 20_000, { wait: 0 }).catch((error) => error),
+      )
+    }
+
+    assert.doesNotMatch(inspect(shown, { depth: null }), /5f4dcc3b|b882cf99|made-up/)
+  })
+
+  test("a key that may be another library's lock is listed without a name, and can be unlocked", async (t) => {
+    const key = uniqueKey()
+    await cluster.all('SET', key, '0123456789abcdef0123456789abcdef', 'PX', 600_000)
+
+    const [found] = await (await connectAllNodes(t, cluster.urls)).listLocks(key)
+    assert.deepEqual([found.key, found.id, found.heldBy], [key, undefined, undefined])
+    assert.match((await quorlock(cluster.urls, 'list', key)).stdout, / \(no name\) [\s\S]*or other data/)
+    assert.match((await quorlock(cluster.urls, 'unlock', key, '--yes')).stdout, /or other data[\s\S]*on 3 of 3 nodes/)
+  })
+
   test('terminal control characters in a key are escaped in error messages and in the output of the command line', async (t) => {
     const key = uniqueKey('lock')
     const redlock = await connectAllNodes(t, cluster.urls)
@@ -227,7 +264,7 @@ describe('quorlock list, inspect, unlock', () => {
     const { code, stdout } = await quorlock(cluster.urls, 'inspect', key)
     assert.equal(code, 1)
     assert.match(stdout, /NOT A LOCK: a string without expiry, on 3 of 3 nodes/)
-    assert.match(stdout, /value "locked-by-import"/)
+    assert.doesNotMatch(stdout, /locked-by-import/)
     assert.ok(stdout.includes(`DEL "${key}"\n`), stdout) // without quotes, redis-cli would delete two other keys
     const refused = await quorlock(cluster.urls, 'unlock', key, '--yes')
     assert.equal(refused.code, 1)
