@@ -28,7 +28,8 @@ export type OptionSpecs<Options> = {
 
 /** The parsed values of the options that every command accepts. `main.ts` has their descriptions. */
 export interface CommonOptions {
-  nodes?: string
+  /** The only option that may be repeated. Each value is a list of URLs. */
+  nodes?: string | string[]
   prefix?: string
   sharded?: boolean
   user?: string

@@ -2,10 +2,10 @@
 // The entry point of `npx quorlock`. It selects the command, parses its arguments, and turns its outcome into an exit
 // code.
 //
-// A command's module is loaded only when the command is used, and this file imports nothing else from the package, so
+// A command's module is loaded only when the command is used, and this file imports nothing that needs the addon, so
 // `quorlock --help` and `quorlock --version` work even where the native addon is missing.
 
-import { type ParseArgsConfig, parseArgs } from 'node:util'
+import { type ParsedArguments, parseArguments } from './arguments'
 import type { Command, CommonOptions, OptionSpec, OptionSpecs } from './command'
 
 /** `EX_USAGE` and `EX_SOFTWARE` of sysexits.h. */
@@ -45,11 +45,6 @@ const COMMON_OPTIONS: OptionSpecs<CommonOptions> = {
   help: { type: 'boolean', short: 'h', description: 'show this help' },
 }
 
-interface ParsedArguments {
-  values: CommonOptions
-  positionals: string[]
-}
-
 class UsageError extends Error {}
 
 async function main(argv: string[]): Promise<void> {
@@ -59,7 +54,7 @@ async function main(argv: string[]): Promise<void> {
   if (!isCommandName(name)) throw new UsageError(`unknown command\n\n${formatOverview()}`)
 
   const command: Command = require(`./${name}.js`).command
-  const { values, positionals } = parseArguments(name, command, args)
+  const { values, positionals } = readArguments(name, command, args)
   if (values.help) return print(formatHelp(name, command))
 
   const missing = command.positionals[positionals.length]
@@ -74,17 +69,9 @@ function isCommandName(name: string): name is CommandName {
   return Object.hasOwn(COMMANDS, name)
 }
 
-function parseArguments(name: CommandName, command: Command, args: string[]): ParsedArguments {
-  const options: ParseArgsConfig['options'] = {}
-  for (const [option, { type, short }] of Object.entries<OptionSpec>({ ...COMMON_OPTIONS, ...command.options })) {
-    options[option] = short === undefined ? { type } : { type, short }
-  }
-
+function readArguments(name: CommandName, command: Command, args: string[]): ParsedArguments {
   try {
-    const parsed = parseArgs({ args, options, allowPositionals: true })
-    // Surplus arguments may be URLs whose --nodes was forgotten. Those can contain passwords, so we do not quote them.
-    if (parsed.positionals.length > command.positionals.length) throw new Error('too many arguments')
-    return parsed
+    return parseArguments(args, { ...COMMON_OPTIONS, ...command.options }, command)
   } catch (error) {
     throw new UsageError(`${(error as Error).message}\n\n${formatHelp(name, command)}`)
   }

@@ -56,7 +56,7 @@ function assertTaggedIfCluster(nodeConfigs: NodeConfig[], keyPrefix: string): vo
 /** Builds the equivalent of a Redlock's `nodes` option from the command line and the environment. */
 function resolveNodes(options: CommonOptions): NodeInput[] {
   const { nodes, user } = options
-  const inputs = nodes === undefined ? findNodes(process.env) : splitUrls(nodes)
+  const inputs = nodes === undefined ? findNodes(process.env) : [nodes].flat().flatMap(splitUrls)
   if (inputs === undefined) {
     throw invalidArgType('--nodes', 'name your Redis, as in redis://host:6379 (or set QUORLOCK_NODES)', undefined)
   }
@@ -65,9 +65,9 @@ function resolveNodes(options: CommonOptions): NodeInput[] {
   const password = nodes === undefined && user === undefined ? undefined : process.env.REDIS_PASSWORD
   const tlsFiles = readTlsFiles(options)
 
-  return [inputs].flat().map((input) => {
+  return [inputs].flat().map((input, i) => {
     const node: NodeInput = typeof input === 'string' ? { url: input } : { ...input }
-    const parsed: NodeInput = node.url === undefined ? node : parseUrl('--nodes', node.url)
+    const parsed: NodeInput = node.url === undefined ? node : parseUrl(`--nodes (URL ${i + 1})`, node.url)
 
     if (parsed.password === undefined && password) node.password = password
     if (parsed.username === undefined && user !== undefined) node.username = user

@@ -49,6 +49,8 @@ const URL_EXAMPLES = 'like redis://host:6379, or rediss://:password@host:6380 wi
 const EXPECTED_SINGLE_URL =
   `be one URL, ${URL_EXAMPLES} (write several as ['redis://a', 'redis://b'], or in QUORLOCK_NODES, REDIS_URL and ` +
   '--nodes as redis://a,redis://b)'
+/** Dropping an empty entry would shrink the quorum. */
+const EXPECTED_NOT_EMPTY = 'not be empty. Look for a stray comma, or a variable that is not set'
 const EXPECTED_SENTINEL_URL = 'have the form redis+sentinel://host:26379,host2:26379/mymaster/0'
 
 /** `localhost:6379`, `[::1]:6379` or `redis.example`. A single word does not match, because it could be anything. */
@@ -84,10 +86,10 @@ const SENTINEL_PARAMETERS = ['sentinel_username', 'sentinel_password', 'sentinel
 
 /**
  * Splits a comma-separated list of URLs. Passwords and lists of Sentinels can contain commas too, so a comma only
- * separates URLs if a scheme follows it, unless the list has no scheme at all.
+ * separates URLs if a scheme or the end follows it, unless the list has no scheme at all. Empty entries are kept.
  */
 export function splitUrls(list: string): string[] {
-  const separator = list.includes('://') ? /,(?=\s*[a-z+]+:\/\/)/i : ','
+  const separator = list.includes('://') ? /,(?=[\s,]*(?:[a-z+]+:\/\/|$))/i : ','
   return list.split(separator).map((url) => url.trim())
 }
 
@@ -96,6 +98,7 @@ export function parseUrl(name: string, input: string): UrlFields {
   const url = BARE_HOST.test(input) ? `redis://${input}` : input.trim().replace(/^\/\//, 'redis://')
   const invalid: ErrorFactory = (expected) => invalidArgRedacted(name, expected)
 
+  if (url === '') throw invalid(EXPECTED_NOT_EMPTY)
   if (/^\/[^,;]*$/.test(url)) return { path: url }
   for (const [form, expected] of OTHER_FORMS) {
     if (form.test(url)) throw invalid(expected)

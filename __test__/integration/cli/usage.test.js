@@ -8,6 +8,7 @@ const { test } = require('node:test')
 const { spawn } = require('node:child_process')
 const { once } = require('node:events')
 const { text } = require('node:stream/consumers')
+const { startCluster } = require('../../faults/fault')
 const { Redlock } = require('../../helpers/quorlock')
 const { RedisServer, getRedisSkipReason } = require('../../../testbed/redis-server')
 const { waitFor } = require('../../../testbed/wait')
@@ -63,4 +64,56 @@ test('the command line prints no error and keeps its exit code when its output p
   child.stdout.destroy()
   const [said, [code]] = await Promise.all([text(child.stderr), once(child, 'exit')])
   assert.deepEqual([said, code], ['', 2])
+})
+
+test('the command line refuses a node in the wrong place, and never prints its password', async () => {
+  const [a, b] = [1, 2].map((port) => `redis://:S3cret@127.0.0.1:${port}`)
+  const several = /separate several with commas/
+
+  for (const [words, message] of [
+    [['list', '--nodes', a, b], several],
+    [['list', a], several],
+    [['list', '--', a], several],
+    [['list', `QUORLOCK_NODES=${a}`], several],
+    [['list', 'unix:///tmp/none.sock?password=S3cret'], several],
+    [['inspect', 'key', '--prefix', a], several],
+    [['unlock', '--nodes', a, b], several],
+    [['unlock', '--nodes', 'redis://127.0.0.1:1,', 'redis://127.0.0.1:2'], several],
+    [['unlock', '--nodes', '127.0.0.1:1', '127.0.0.2:1'], several],
+    [['doctor', `--nodes ${a}`], /begins with --nodes\. An option and its value are two arguments/],
+    [['doctor', `--nodes${a}`], /unknown option/],
+    [['doctor', `--node=${a}`], /unknown option --node\n/],
+    [['doctor', `--json=${a}`], /--json/],
+    [['doctor', '--prefix', 'a:', '--prefix', 'b:'], /--prefix is given more than once/],
+    [['doctor', '--nodes', `${a},${b},`], /--nodes \(URL 3\) must not be empty/],
+    [['doctor', '--nodes', a, '--nodes', ''], /--nodes \(URL 2\) must not be empty/],
+  ]) {
+    const { code, stdout, stderr } = await quorlock(['redis://127.0.0.1:1'], ...words)
+    assert.equal(code, 64, words.join(' '))
+    assert.match(stderr, message)
+    assert.doesNotMatch(stdout + stderr, /S3cret/)
+  }
+})
+
+test('the command line counts every --nodes, and takes a key that contains a URL', async (t) => {
+  const { urls } = await startCluster(t)
+  const nodes = urls.flatMap((url) => ['--nodes', url])
+
+  for (const words of [['lock:https://example.com/a@b'], ['--', 'redis://cache']]) {
+    const { key, nodes: asked } = JSON.parse((await quorlock([], 'inspect', '--json', ...nodes, ...words)).stdout)
+    assert.deepEqual([key, asked.length], [words.at(-1), 3])
+  }
+})
+
+test('an empty entry in a list of nodes is refused as such', () => {
+  for (const [list, position] of [
+    ['redis://a,redis://b,', 3],
+    ['redis://a, ,redis://b', 2],
+    [',redis://a', 1],
+    ['a:6379,b:6379,', 3],
+  ]) {
+    const message = new RegExp(`^QUORLOCK_NODES \\(URL ${position}\\) must not be empty`)
+    assert.throws(() => Redlock.fromEnv({ QUORLOCK_NODES: list }), { message })
+    assert.throws(() => new Redlock({ nodes: list.split(',') }), /nodes\[\d\] must not be empty/)
+  }
 })
