@@ -75,9 +75,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * may be older than the lock.
    *
    * A lock can be lost while `fn` is running, for example during an outage. `lock.signal` then aborts, but nothing can
-   * interrupt `fn`, and the call still resolves with its result unless you set `throwIfLost`. The first loss that
-   * reaches neither a listener of `lost` nor a signal that your code has read causes a process warning
-   * (`QUORLOCK_LOST`).
+   * interrupt `fn`, and the call still resolves with its result unless you set `throwIfLost`. Unless a listener of
+   * `lost` has heard of it, the first such loss causes a process warning (`QUORLOCK_LOST`).
    *
    * Locks are not reentrant: if `fn` awaits another call for the same key, that call fails after its `wait`.
    *

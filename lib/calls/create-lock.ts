@@ -13,6 +13,7 @@ import {
   validateObject,
   validateTtl,
 } from '../errors/validate'
+import { LockHandle } from '../lock/handle'
 import { parseRequest, type Settings } from '../options/options'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
@@ -119,8 +120,7 @@ class DistributedLock implements FencedDistributedLock {
     const lock = this.#lock
     this.#lock = null
 
-    // Our caller does not see the outcome of the release, so we dispose of the lock, which warns of an unnoticed loss.
-    await lock?.[Symbol.asyncDispose]()
+    await lock?.release()
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -142,8 +142,9 @@ class DistributedLock implements FencedDistributedLock {
     wait: number,
     signal: AbortSignal | undefined,
   ): Promise<MaybeFencedLock | null> {
-    // Some nodes may still have the lost lock, and would refuse the new one because of it.
-    await lostLock?.release()
+    // Some nodes may still have the lost lock, and would refuse the new one because of it. Its holder has not released
+    // it, so it may have been meant to expire, and causes no warning.
+    if (lostLock !== null) await (LockHandle.findLease(lostLock) ?? lostLock).release()
     return this.#provider.tryAcquire(this.#resource, this.#ttl, { ...this.#options, signal, wait })
   }
 }

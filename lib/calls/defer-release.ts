@@ -68,6 +68,9 @@ export function withDeferredRelease<T>(
       // Nobody has to release a lock that has been lost, but the transaction may still need the keys that remain.
       await Promise.allSettled([callerResult, Promise.race([released.promise, lockEnded])])
       if (!isReleaseRequested) lease.detach(released.promise)
+
+      // The lease only warns of a loss that the callback may have missed, so it has to know whether that has thrown.
+      await result.promise
     }
 
     // This settles the call only if `fn` never ran. It then rejects, or resolves with the undefined of a skipped

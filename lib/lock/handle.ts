@@ -63,15 +63,15 @@ export class LockHandle implements TransferableLock {
   }
 
   release(): Promise<ReleaseResult> {
-    return this.#lease.release()
+    return this.#lease.releaseByHolder()
   }
 
   transfer(expiresIn: number): Promise<string> {
     return this.#lease.transfer(expiresIn)
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#lease.dispose()
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#lease.releaseByHolder()
   }
 
   [Symbol.for('nodejs.util.inspect.custom')](_depth: number, options: InspectOptions, inspect: typeof nodeInspect) {

@@ -104,8 +104,10 @@ export abstract class Lease {
   #controller: AbortController | null = null
   /** Whether the callback of `withLock` is running. */
   #isRunning = false
-  /** Whether a loss reaches the user, through the signal or a listener. See `#warnIfUnobserved`. */
-  #isObserved = false
+  /** Whether the user has read the signal while it could still report a loss, and so may stop because of one. */
+  #isSignalWatched = false
+  /** Whether a listener of `lost`, or a subscriber of its channel, has heard of the loss. */
+  #wasLossHeard = false
 
   /** Settles the extension in flight. */
   #resolveExtension: ((result: LockHandle | Promise<never>) => void) | null = null
@@ -207,13 +209,16 @@ export abstract class Lease {
     this.#issuer.onRunStart?.(this)
 
     let result: T
+    let hasResolved = false
     try {
       result = rejectLazyResult(await fn(this.lock))
+      hasResolved = true
     } finally {
       this.#isRunning = false
 
       // This promise never rejects, so an error of the callback cannot be replaced here.
-      if (!this.#isDetached && this.#wasLost(await this.#finish())) this.#warnIfUnobserved()
+      const wasLost = this.#isDetached ? this.#state === LOST : this.#wasLost(await this.#finish())
+      if (wasLost) this.#warnOfLoss({ isWorkDone: hasResolved })
       this.#issuer.onRunEnd?.(this)
     }
 
@@ -257,7 +262,7 @@ export abstract class Lease {
 
   /** Returns the signal for the user, who learns of a loss from it unless it has aborted because of the release. */
   observeSignal(): AbortSignal {
-    if (this.#state !== RELEASED) this.#isObserved = true
+    if (this.#state !== RELEASED) this.#isSignalWatched = true
     return this.signal
   }
 
@@ -368,9 +373,13 @@ export abstract class Lease {
     return this.#releasePromise ?? this.recordRelease(this.releaseInStore())
   }
 
-  /** Releases the lock for a caller who does not get to see the outcome. */
-  async dispose(): Promise<void> {
-    if (this.#wasLost(await this.release())) this.#warnIfUnobserved()
+  /** Like {@link release}, at the holder's own request. Few holders look at the outcome, so this warns of a loss. */
+  releaseByHolder(): Promise<ReleaseResult> {
+    const promise = this.release()
+    promise.then((outcome) => {
+      if (this.#wasLost(outcome)) this.#warnOfLoss({ isWorkDone: true })
+    })
+    return promise
   }
 
   /** Whether the lock was lost before the release that had this outcome. */
@@ -387,7 +396,7 @@ export abstract class Lease {
 
     this.#state = RELEASED
     // A signal aborts only once, so it cannot report a loss that the release discovers.
-    if (this.#lossError === null) this.#isObserved = false
+    if (this.#lossError === null) this.#isSignalWatched = false
   }
 
   /** Makes `promise` the result of every later `release()`. */
@@ -467,7 +476,7 @@ export abstract class Lease {
   /** Follows {@link markLost}, and runs user code: the listeners of the lock's signal and of the `lost` event. */
   reportLoss(reason: LostReason): void {
     const loss = { key: this.key, id: this.id, reason }
-    if (this.#emitter.isLossWatched) this.#isObserved = true
+    if (this.#emitter.isLossWatched) this.#wasLossHeard = true
 
     this.#emitter.publishLoss(loss)
     this.#controller?.abort(this.#lossError)
@@ -475,7 +484,7 @@ export abstract class Lease {
 
     // The warning cannot wait for the end of a callback, which may never come. After acquire(), release() reports the
     // loss instead, and a lock that is never released may have been meant to expire.
-    if (this.#isRunning) this.#warnIfUnobserved()
+    if (this.#isRunning) this.#warnOfLoss({ isWorkDone: false })
   }
 
   #createLossError(reason: LostReason, votes: readonly Vote[]): LockLostError {
@@ -504,12 +513,16 @@ export abstract class Lease {
   }
 
   /**
-   * Warns of a loss, unless it has reached a listener of `lost` or a signal that the user has read. `throwIfLost` does
-   * not count, because the callback may hang or throw an error of its own. One warning per process is enough, because
-   * it explains how to see all further losses.
+   * Warns of a loss, unless a listener of `lost` has heard of it. `throwIfLost` does not count, because the callback may
+   * hang or throw an error of its own. One warning per process is enough, because it explains how to see all further
+   * losses.
+   *
+   * A holder that has read its signal may yet stop because of it, or may have thrown its reason. Work that is done may
+   * just as well have checked the signal before the loss. Only a leader is meant to return when its signal aborts.
    */
-  #warnIfUnobserved(): void {
-    if (this.#isObserved || !isFirstWarning('LOST')) return
+  #warnOfLoss({ isWorkDone }: { isWorkDone: boolean }): void {
+    const trustsSignal = !isWorkDone || this.owner === 'a leader election'
+    if (this.#wasLossHeard || (trustsSignal && this.#isSignalWatched) || !isFirstWarning('LOST')) return
 
     const loss = this.#createLossError(this.#lossError?.reason ?? 'expired', NO_VOTES)
     const hint = 'To hear of every loss, listen to the event "lost"'

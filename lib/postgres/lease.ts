@@ -15,8 +15,8 @@ import type { Transaction } from './transaction'
 interface LeaseParts {
   readonly transaction: Transaction
   readonly attempts: number
-  readonly ttlLock: api.Lock
-  readonly localLock: api.Lock
+  readonly ttlLock: Lease
+  readonly localLock: Lease
   readonly callAttempts: CallAttempts
 }
 
@@ -44,8 +44,8 @@ export class PostgresLease extends Lease {
   readonly permit = 0
 
   readonly #transaction: Transaction
-  readonly #ttlLock: api.Lock
-  readonly #localLock: api.Lock
+  readonly #ttlLock: Lease
+  readonly #localLock: Lease
   readonly #callAttempts: CallAttempts
   /** When the first TTL ends. With `holdForTtl`, the lock is kept until then. */
   readonly #keepUntil: number

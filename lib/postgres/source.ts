@@ -159,9 +159,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     return { ...request, advisoryLocks: { ids, shared: request.holdOptions.shared }, retry: request.retry ?? retry }
   }
 
-  async #lockInMemory(key: api.LockKey, ttl: number, options: api.AcquireOptions): Promise<api.Lock> {
-    const { lock } = await this.#memory.acquire(parseRequest(this.#memorySettings, 'acquire', key, ttl, options))
-    return lock
+  #lockInMemory(key: api.LockKey, ttl: number, options: api.AcquireOptions): Promise<Lease> {
+    return this.#memory.acquire(parseRequest(this.#memorySettings, 'acquire', key, ttl, options))
   }
 
   /**
@@ -172,7 +171,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     { key, advisoryLocks, retry }: PostgresRequest,
     signal: AbortSignal,
     callAttempts: CallAttempts,
-  ): Promise<api.Lock> {
+  ): Promise<Lease> {
     const { ids, shared } = advisoryLocks
 
     try {

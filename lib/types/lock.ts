@@ -95,7 +95,8 @@ export interface Lock extends AsyncDisposable {
    * @returns What became of the lock:
    *
    * - `'released'`: as far as the nodes know, it was held until now.
-   * - `'expired'`: it had been lost already.
+   * - `'expired'`: it had been lost already. Unless a listener of `lost` has heard of it, the first such loss causes a
+   *   process warning (`QUORLOCK_LOST`).
    * - `'unknown'`: too few nodes replied. The client keeps trying to release it until the TTL has passed, unless it is
    *   closed or the process ends first.
    */

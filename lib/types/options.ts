@@ -341,7 +341,7 @@ export interface WithLockOptions extends AcquireOptions {
    *
    * The call cannot reject for a loss if the callback throws, because that error passes through unchanged, or if
    * `deferRelease` keeps the lock and it is lost after the callback has returned. So every loss is also reported as it
-   * is without this option: by `lock.signal` and the `lost` event, or else by the warning `QUORLOCK_LOST`.
+   * is without this option: by `lock.signal`, and by the `lost` event or the warning `QUORLOCK_LOST`.
    *
    * @default false
    */

@@ -13,7 +13,9 @@ const { startCluster } = require('../../faults/fault')
 const { connectIoredis } = require('../../helpers/peers')
 const { connectRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { startOneShard } = require('../../helpers/topologies')
+const { captureWarnings } = require('../../helpers/warnings')
 const { RedisServer } = require('../../../testbed/redis-server')
+const { waitFor } = require('../../../testbed/wait')
 const { makeProject, PATIENT_QUORLOCK, peers, requireRedlock } = require('./project')
 
 const Redlock = requireRedlock()
@@ -194,4 +196,15 @@ test('acquire() takes split votes for a taken lock once its retries are used up'
 
   const { cause } = await new Redlock(clients, { retryCount: 0 }).acquire(['key'], TTL).catch((error) => error)
   assert.deepEqual([cause.code, cause.attempts], ['ERR_LOCK_CONTENDED', 1])
+})
+
+test('a lock that expires causes no warning, even if the program releases it afterwards', async (t) => {
+  const warnings = captureWarnings(t, 'LOST')
+  const clients = await connectIoredis(t, cluster.urls)
+  const lock = await new Redlock(clients, { retryCount: -1 }).acquire([uniqueKey()], 1000)
+  await waitFor(async () => (await clients[0].exists(lock.resources)) === 0)
+
+  await assert.rejects(lock.release(), /achieve a quorum/)
+  await new Promise(setImmediate)
+  assert.deepEqual(warnings, [])
 })

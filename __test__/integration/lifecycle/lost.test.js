@@ -29,6 +29,9 @@ describe('two locks are lost', { concurrency: 2 }, () => {
     disposal: 'before `await using` disposes of them',
     'disposal after close': 'to close() before `await using` disposes of them',
     'reusable lock': 'after they were acquired through createLock()',
+    'signal checked first': 'after their callbacks have checked the signal',
+    'signal checked first, deferred release': 'after their callbacks have checked the signal, with deferRelease,',
+    'release in finally': 'before release() is called',
   })) {
     test(`locks that are lost unnoticed ${when} cause one process warning`, async () => {
       const codes = (await run(how)).map((warning) => warning.split(' ')[0])
@@ -37,7 +40,11 @@ describe('two locks are lost', { concurrency: 2 }, () => {
   }
 
   for (const [who, when] of Object.entries({
-    signal: 'the callback listens to lock.signal',
+    signal: 'the callback throws the reason of lock.signal',
+    'signal, deferred release': 'the callback throws the reason of lock.signal, with deferRelease',
+    leader: 'a leader returns because its signal has aborted',
+    'event and release': "a listener of 'lost' has heard of it before release() is called",
+    'reusable lock again': 'an object from createLock() is acquired again without a release',
     event: "the 'lost' event has a listener",
     channel: 'the quorlock:lost channel has a subscriber',
     release: 'it was left to expire and is never released',

@@ -110,6 +110,9 @@ function getSharedBackend(clients: Clients, store: SharedBackend['store'], optio
   if (recent !== undefined && recent.store === store && areSame(recent.clients, clients)) return recent
 
   const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, ...options })
+  // With redlock, letting a lock expire is ordinary use, and any other loss is an error. A listener prevents the warning.
+  quorlock.on('lost', () => {})
+
   const backend = { quorlock, nodeNames: quorlock.stats().nodes.map(({ name }) => name), clients, store }
   backends.set(clients[0], backend)
   return backend

@@ -172,11 +172,9 @@ export class Redlock extends EventEmitter {
       onReleased = release
     }
 
-    return this.#withLock(request, { renew: false, holdForTtl: true, deferRelease }, (acquisition) => {
-      // Letting such a lock expire is ordinary use. Reading its signal keeps quorlock from warning about that.
-      void acquisition.held.signal
-      return Lock.create(this, request.resources, { ...acquisition, onReleased })
-    })
+    return this.#withLock(request, { renew: false, holdForTtl: true, deferRelease }, (acquisition) =>
+      Lock.create(this, request.resources, { ...acquisition, onReleased }),
+    )
   }
 
   /**
