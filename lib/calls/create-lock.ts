@@ -2,6 +2,9 @@
 // can be acquired and released many times. It is a thin wrapper that holds at most one `Lock` at a time, and that
 // reports contention and loss as `false` instead of an error. Its public documentation is on the interface in
 // types/lock.ts.
+//
+// Concurrent requests may share one object by mistake. It then refuses the second, but cannot tell that caller's
+// `release()` in a `finally` block from the holder's. So it only frees the key once all of them have called `release()`.
 
 import { type LockError, LockLostError } from '../errors/classes'
 import { alreadyAcquiredError } from '../errors/messages'
@@ -15,6 +18,7 @@ import {
 } from '../errors/validate'
 import { LockHandle } from '../lock/handle'
 import { parseRequest, type Settings } from '../options/options'
+import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
 
@@ -29,6 +33,7 @@ interface Provider {
 interface DistributedLockConfig {
   ttl: number
   maxTtl: number
+  clock: Clock
   /** Passed to the provider each time the lock is acquired. */
   options: Omit<CreateLockOptions, 'ttl'>
 }
@@ -45,7 +50,8 @@ export function createLock(
 
   const { ttl = settings.defaultTtl, renew = false, ...rest } = options
   const { key } = parseRequest(settings, 'acquire', resource, ttl, { ...rest, renew })
-  return new DistributedLock(provider, key, { ttl, maxTtl: settings.maxTtl, options: { ...rest, renew } })
+  const { maxTtl, clock } = settings
+  return new DistributedLock(provider, key, { ttl, maxTtl, clock, options: { ...rest, renew } })
 }
 
 class DistributedLock implements FencedDistributedLock {
@@ -53,17 +59,26 @@ class DistributedLock implements FencedDistributedLock {
   readonly #resource: LockKey
   readonly #ttl: number
   readonly #maxTtl: number
+  readonly #clock: Clock
   readonly #options: DistributedLockConfig['options']
   /** The lock that was acquired last, until it is released. It may have been lost in the meantime. */
   #lock: MaybeFencedLock | null = null
   /** The acquisition that is in progress, if any. */
   #pendingAcquire: Promise<MaybeFencedLock | null> | null = null
 
-  constructor(provider: Provider, resource: LockKey, { ttl, maxTtl, options }: DistributedLockConfig) {
+  /** How many more callers than the holder may still call `release()` for the present lock. */
+  #refusedCount = 0
+  /** How many callers have been refused so recently that their `finally` blocks are only running now. */
+  #justRefusedCount = 0
+  /** Set while a lock that is renewed is waiting for its end. See `#expireLater`. */
+  #cancelExpiry: (() => void) | null = null
+
+  constructor(provider: Provider, resource: LockKey, { ttl, maxTtl, clock, options }: DistributedLockConfig) {
     this.#provider = provider
     this.#resource = resource
     this.#ttl = ttl
     this.#maxTtl = maxTtl
+    this.#clock = clock
     this.#options = options
   }
 
@@ -89,9 +104,8 @@ class DistributedLock implements FencedDistributedLock {
     if (this.#pendingAcquire !== null) throw this.#refuse('is being acquired')
     if (this.isHeld) throw this.#refuse('holds it already')
 
-    const lostLock = this.#lock
-    this.#lock = null
-    this.#pendingAcquire = this.#acquire(lostLock, timeout, signal)
+    this.#refusedCount = 0
+    this.#pendingAcquire = this.#acquire(this.#takeLock(), timeout, signal)
     try {
       this.#lock = await this.#pendingAcquire
     } finally {
@@ -107,6 +121,7 @@ class DistributedLock implements FencedDistributedLock {
 
     try {
       await this.#lock.extend(duration)
+      if (this.#cancelExpiry !== null) this.#expireLater(duration)
       return true
     } catch (error) {
       if (error instanceof LockLostError) return false
@@ -115,26 +130,53 @@ class DistributedLock implements FencedDistributedLock {
   }
 
   async release(): Promise<void> {
+    if (this.#refusedCount > 0) return this.#keepForOthers()
+
     if (this.#pendingAcquire !== null) await this.#pendingAcquire.catch(() => null)
-
-    const lock = this.#lock
-    this.#lock = null
-
-    await lock?.release()
+    await this.#takeLock()?.release()
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release()
   }
 
-  /**
-   * This object cannot tell its callers apart, so a refused caller's `finally` block would release the holder's lock.
-   * That caller may well take the error for ordinary contention, which is why there is a warning too.
-   */
+  #takeLock(): MaybeFencedLock | null {
+    this.#cancelExpiry?.()
+    this.#cancelExpiry = null
+
+    const lock = this.#lock
+    this.#lock = null
+    return lock
+  }
+
+  /** Handles a `release()` that is not the last. Unless it directly follows a refusal, it may be the holder's. */
+  #keepForOthers(): void {
+    this.#refusedCount -= 1
+
+    if (this.#justRefusedCount > 0) this.#justRefusedCount -= 1
+    else if (this.#options.renew && this.#lock !== null) this.#expireLater(this.#lock.ttl)
+  }
+
+  /** The refused callers may never call `release()`, so a lock that is renewed has to end like one that is not. */
+  #expireLater(ms: number): void {
+    this.#cancelExpiry?.()
+    this.#cancelExpiry = this.#clock.after(ms, () => this.#takeLock()?.release(), { unref: true })
+  }
+
+  /** The caller may well take the error for ordinary contention, which is why there is a warning too. */
   #refuse(state: 'is being acquired' | 'holds it already'): LockError {
+    this.#refusedCount += 1
+    this.#justRefusedCount += 1
+    // A tick that is queued from a microtask runs after all others, and so after the caller's `finally` block.
+    Promise.resolve().then(() => process.nextTick(() => this.#endRefusals()))
+
     const error = alreadyAcquiredError(this.#resource, state)
     if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.detail)
     return error
+  }
+
+  #endRefusals(): void {
+    this.#justRefusedCount = 0
   }
 
   async #acquire(

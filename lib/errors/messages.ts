@@ -184,7 +184,7 @@ export function alreadyAcquiredError(
   state: 'is being acquired' | 'holds it already',
 ): LockContendedError {
   const problem = `this DistributedLock ${state === 'holds it already' ? 'already holds it' : 'is already acquiring it'}`
-  const hint = "Give each caller its own, or use withLock(), because release() on a shared one ends the holder's lock"
+  const hint = "Give each caller its own, or use withLock(), because it cannot tell whose release() is the holder's"
   const { message, detail } = couldNotLock(key, problem, `${problem}. ${hint}`)
   return new LockContendedError(message, { detail, key, reentrant: true })
 }

@@ -20,6 +20,7 @@ module.exports = (backend) => {
         assert.equal(await lock.tryAcquire(), true)
         assert.equal(lock.isHeld, true)
         await assert.rejects(lock.tryAcquire(), { code: 'ERR_LOCK_CONTENDED', reentrant: true })
+        await release() // that of the refused caller
         assert.equal(await redlock.tryAcquire(key, 20_000), null)
         assert.equal(await release(), undefined)
         assert.equal(lock.isHeld, false)

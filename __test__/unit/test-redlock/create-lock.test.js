@@ -1,0 +1,81 @@
+'use strict'
+
+// Two requests share one object from createLock() by mistake. The refused one must not let a rival in beside the holder.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+const { open } = require('./helpers')
+
+const TTL = 1000
+
+/** Returns an object whose lock is held, and a function that tells whether another process can get its key. */
+async function holdShared(t, options) {
+  const redlock = open(t)
+  const rival = open(t, { with: redlock })
+  const mutex = redlock.createLock('report', { ttl: TTL, ...options })
+  assert.equal(await mutex.tryAcquire(), true)
+  return { redlock, mutex, isFree: async () => (await rival.tryWithLock('report', TTL, () => true)) === true }
+}
+
+async function tryWithFinally(mutex) {
+  try {
+    await mutex.tryAcquire()
+  } finally {
+    await mutex.release()
+  }
+}
+
+const REFUSED = { reentrant: true }
+
+test('the release() of refused callers leaves the key to the holder, whose own release() frees it', async (t) => {
+  const { mutex, isFree } = await holdShared(t)
+  await Promise.all([1, 2, 3].map(() => assert.rejects(tryWithFinally(mutex), REFUSED)))
+  assert.deepEqual([mutex.isHeld, await isFree()], [true, false])
+
+  await mutex.release()
+  assert.equal(await isFree(), true)
+})
+
+test('the release() of a caller that is refused during the acquisition leaves the key to the holder', async (t) => {
+  const { mutex, isFree } = await holdShared(t)
+  await mutex.release()
+
+  const first = mutex.tryAcquire()
+  await assert.rejects(tryWithFinally(mutex), REFUSED)
+  assert.deepEqual([await first, await isFree()], [true, false])
+})
+
+test("a refused caller's release() does not stop the renewal of the holder's lock", async (t) => {
+  const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
+  await assert.rejects(tryWithFinally(mutex), REFUSED)
+  await redlock.advance(10 * TTL)
+  assert.deepEqual([mutex.isHeld, await isFree()], [true, false])
+})
+
+for (const renew of [false, true]) {
+  test(`if a refused caller never calls release(), the lock expires, and the object works as before (renew: ${renew})`, async (t) => {
+    const { redlock, mutex, isFree } = await holdShared(t, { renew })
+    await assert.rejects(mutex.tryAcquire(), REFUSED)
+    await redlock.advance(1)
+
+    await mutex.release()
+    assert.equal(await isFree(), false)
+    await redlock.advance(TTL)
+    assert.equal(await isFree(), true)
+
+    assert.equal(await mutex.tryAcquire(), true)
+    await mutex.release()
+    assert.equal(await isFree(), true)
+  })
+}
+
+test("after a release() that may be anybody's, the holder of a renewed lock keeps it by extending it", async (t) => {
+  const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
+  await assert.rejects(mutex.tryAcquire(), REFUSED)
+  await redlock.advance(1)
+  await mutex.release()
+
+  assert.equal(await mutex.extend(5 * TTL), true)
+  await redlock.advance(4 * TTL)
+  assert.equal(await isFree(), false)
+})
