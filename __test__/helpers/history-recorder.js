@@ -21,6 +21,7 @@ const { randomUUID } = require('node:crypto')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
+const { findToken } = require('./token')
 
 class Recorder {
   #file
@@ -42,7 +43,8 @@ class Recorder {
     const hold = this.#holds.get(lock)
     if (!hold) throw new Error(`${what}, but never granted: ${lock.key}`)
     const { holder } = this
-    const { id, fencingToken: token, signal } = lock
+    const { id, signal } = lock
+    const token = findToken(lock)
     // Each permit of a key with a limit has one holder at a time.
     const key = lock.permit > 0 ? `${lock.key}:quorlock:permit:${lock.permit}` : lock.key
     const reason = signal?.aborted ? signal.reason.reason : undefined

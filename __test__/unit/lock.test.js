@@ -8,6 +8,7 @@ const http = require('node:http')
 const { Readable, Writable } = require('node:stream')
 const { pipeline } = require('node:stream/promises')
 const { test } = require('node:test')
+const { inspect } = require('node:util')
 const { LockLostError } = require('../..')
 const { createRedlock, uniqueKey } = require('../helpers/quorlock')
 const { captureWarnings } = require('../helpers/warnings')
@@ -72,4 +73,19 @@ test('a caller who finds an object from createLock() in use is told to create it
   await new Promise(setImmediate)
   assert.equal(warned.length, 1)
   assert.match(warned[0], advice)
+})
+
+test('reading the fencingToken of a lock that has none throws an error that names the option', async (t) => {
+  const redlock = createRedlock(t, 'memory', { fencing: false })
+  const reusable = redlock.createLock(uniqueKey())
+  const namesOption = { name: 'TypeError', code: 'ERR_INVALID_STATE', message: /fencing: true/ }
+
+  assert.throws(() => reusable.fencingToken, namesOption)
+  await reusable.tryAcquire(60_000)
+  for (const lock of [await redlock.acquire(uniqueKey(), 60_000), reusable]) {
+    assert.throws(() => lock.fencingToken, namesOption)
+
+    assert.doesNotMatch(inspect(lock) + JSON.stringify(lock), /fencing/)
+    assert.deepEqual({ ...lock }, structuredClone(lock))
+  }
 })

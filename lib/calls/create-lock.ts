@@ -17,10 +17,11 @@ import {
   validateTtl,
 } from '../errors/validate'
 import { LockHandle } from '../lock/handle'
+import { throwOnMissingToken } from '../lock/missing-token'
 import { parseRequest, type Settings } from '../options/options'
-import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
-import type { AcquireOptions, CreateLockOptions, FencedDistributedLock, Lock, LockKey } from '../types'
+import type * as api from '../types'
+import type { AcquireOptions, CreateLockOptions, Lock, LockKey } from '../types'
 
 /** A lock that has a token if its provider uses fencing. */
 type MaybeFencedLock = Lock & { readonly fencingToken?: number }
@@ -32,8 +33,7 @@ interface Provider {
 
 interface DistributedLockConfig {
   ttl: number
-  maxTtl: number
-  clock: Clock
+  settings: Settings
   /** Passed to the provider each time the lock is acquired. */
   options: Omit<CreateLockOptions, 'ttl'>
 }
@@ -50,16 +50,15 @@ export function createLock(
 
   const { ttl = settings.defaultTtl, renew = false, ...rest } = options
   const { key } = parseRequest(settings, 'acquire', resource, ttl, { ...rest, renew })
-  const { maxTtl, clock } = settings
-  return new DistributedLock(provider, key, { ttl, maxTtl, clock, options: { ...rest, renew } })
+  const LockClass = settings.native.fencing ? FencedDistributedLock : DistributedLock
+  return new LockClass(provider, key, { ttl, settings, options: { ...rest, renew } })
 }
 
-class DistributedLock implements FencedDistributedLock {
+class DistributedLock implements api.DistributedLock {
   readonly #provider: Provider
   readonly #resource: LockKey
   readonly #ttl: number
-  readonly #maxTtl: number
-  readonly #clock: Clock
+  readonly #settings: Settings
   readonly #options: DistributedLockConfig['options']
   /** The lock that was acquired last, until it is released. It may have been lost in the meantime. */
   #lock: MaybeFencedLock | null = null
@@ -73,13 +72,16 @@ class DistributedLock implements FencedDistributedLock {
   /** Set while a lock that is renewed is waiting for its end. See `#expireLater`. */
   #cancelExpiry: (() => void) | null = null
 
-  constructor(provider: Provider, resource: LockKey, { ttl, maxTtl, clock, options }: DistributedLockConfig) {
+  constructor(provider: Provider, resource: LockKey, { ttl, settings, options }: DistributedLockConfig) {
     this.#provider = provider
     this.#resource = resource
     this.#ttl = ttl
-    this.#maxTtl = maxTtl
-    this.#clock = clock
+    this.#settings = settings
     this.#options = options
+  }
+
+  static getToken(object: DistributedLock): number | undefined {
+    return object.#lock?.fencingToken
   }
 
   get resource(): LockKey {
@@ -88,10 +90,6 @@ class DistributedLock implements FencedDistributedLock {
 
   get isHeld(): boolean {
     return this.#lock?.isHeld === true
-  }
-
-  get fencingToken(): number | undefined {
-    return this.#lock?.fencingToken
   }
 
   async tryAcquire(timeout = 0, options: Pick<AcquireOptions, 'signal'> = {}): Promise<boolean> {
@@ -116,7 +114,7 @@ class DistributedLock implements FencedDistributedLock {
   }
 
   async extend(duration = this.#ttl): Promise<boolean> {
-    validateTtl(duration, this.#maxTtl, 'duration')
+    validateTtl(duration, this.#settings.maxTtl, 'duration')
     if (this.#lock === null) return false
 
     try {
@@ -160,7 +158,7 @@ class DistributedLock implements FencedDistributedLock {
   /** The refused callers may never call `release()`, so a lock that is renewed has to end like one that is not. */
   #expireLater(ms: number): void {
     this.#cancelExpiry?.()
-    this.#cancelExpiry = this.#clock.after(ms, () => this.#takeLock()?.release(), { unref: true })
+    this.#cancelExpiry = this.#settings.clock.after(ms, () => this.#takeLock()?.release(), { unref: true })
   }
 
   /** The caller may well take the error for ordinary contention, which is why there is a warning too. */
@@ -188,5 +186,13 @@ class DistributedLock implements FencedDistributedLock {
     // it, so it may have been meant to expire, and causes no warning.
     if (lostLock !== null) await (LockHandle.findLease(lostLock) ?? lostLock).release()
     return this.#provider.tryAcquire(this.#resource, this.#ttl, { ...this.#options, signal, wait })
+  }
+}
+
+throwOnMissingToken(DistributedLock)
+
+class FencedDistributedLock extends DistributedLock implements api.FencedDistributedLock {
+  get fencingToken(): number | undefined {
+    return DistributedLock.getToken(this)
   }
 }

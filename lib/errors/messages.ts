@@ -439,6 +439,13 @@ export function notTransferableError(key: LockKey, explanation: string): TypeErr
   return Object.assign(new TypeError(couldNotTransfer(key, explanation)), { code: 'ERR_INVALID_STATE' })
 }
 
+// -- Fencing
+
+export function noFencingError(): TypeError {
+  const hint = 'Pass fencing: true to the Redlock or to RedlockModule. A PostgresLockProvider has no tokens'
+  return Object.assign(new TypeError(`this lock has no fencingToken. ${hint}`), { code: 'ERR_INVALID_STATE' })
+}
+
 // -- Closed instances
 //
 // These errors end calls that will never get a reply. `operation` completes "could not …", as in `lock` or `connect`.

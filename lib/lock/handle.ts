@@ -4,6 +4,7 @@
 import type { InspectOptions, inspect as nodeInspect } from 'node:util'
 import type { FencedLock, Lock, LockKey, ReleaseResult, TransferableLock } from '../types'
 import type { Lease } from './lease'
+import { throwOnMissingToken } from './missing-token'
 
 export class LockHandle implements TransferableLock {
   readonly #lease: Lease
@@ -81,6 +82,8 @@ export class LockHandle implements TransferableLock {
     return `${name} ${inspect({ key, id, ...token, ttl, isHeld, remaining, degraded }, options)}`
   }
 }
+
+throwOnMissingToken(LockHandle)
 
 /** A lock of an instance with `fencing: true`. */
 export class FencedLockHandle extends LockHandle implements FencedLock {

@@ -18,8 +18,8 @@ import { type EnclosingLock, enclosingLocks } from './shared-state'
  * aborted, so that `currentLock()?.signal.throwIfAborted()` stops it. It never returns a lock from `acquire()`, or from
  * a direct call to a `Redlock` or `TestRedlock` that you have created yourself.
  *
- * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Nothing checks
- * this type argument against the instance.
+ * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Without that
+ * option, reading the token throws.
  *
  * @throws {Error} If the lock comes from a second copy of quorlock, whose release is incompatible with this one.
  * @example

@@ -161,6 +161,8 @@ export interface FencedLock extends Lock {
    * reject those whose token is below the largest one that it has seen.
    *
    * If the lock is `degraded`, the token is -1.
+   *
+   * @throws {TypeError} With the code `ERR_INVALID_STATE`, if the instance lacks `fencing: true` after all.
    */
   readonly fencingToken: number
 }

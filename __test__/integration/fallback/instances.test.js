@@ -15,6 +15,7 @@ const {
   RedlockClosedError,
 } = require('../../helpers/quorlock')
 const { open, openWithFallback } = require('../../unit/test-redlock/helpers')
+const { findToken } = require('../../helpers/token')
 
 const openBrokenPostgres = () =>
   new PostgresLockProvider({ pool: { connect: (done) => done(new Error('no database')), totalCount: 0 } })
@@ -37,7 +38,7 @@ test("a fallback's lock never has a fencing token of the fallback's own nodes", 
 
   for (const fencing of [true, false]) {
     const redlock = await openWithNodesDown(t, { fallback, fencing })
-    assert.equal(await redlock.withLock(uniqueKey(), 60_000, (lock) => lock.fencingToken), fencing ? -1 : undefined)
+    assert.equal(await redlock.withLock(uniqueKey(), 60_000, findToken), fencing ? -1 : undefined)
   }
 })
 

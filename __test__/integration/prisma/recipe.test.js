@@ -158,7 +158,7 @@ describe('the Prisma recipe', () => {
 
   test('the Prisma recipe refuses to write without a fencing token, because Prisma would ignore the undefined condition', async (t) => {
     const { prisma, stock } = await startShop(t, { fencing: false })
-    await assert.rejects(stock.change('novel', assert.fail), /The lock has no token/)
+    await assert.rejects(stock.change('novel', assert.fail), /has no fencingToken/)
 
     const unchecked = await prisma.book.updateMany({ where: { id: 'novel', fence: undefined }, data: { stock: 0 } })
     assert.equal(unchecked.count, 1)

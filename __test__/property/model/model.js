@@ -8,6 +8,7 @@
 
 const assert = require('node:assert/strict')
 const { LockContendedError, LockLostError, RedlockClosedError, isLockError } = require('../../..')
+const { findToken } = require('../../helpers/token')
 
 const KEYS = ['a', 'b']
 const SHORT = 1000
@@ -130,9 +131,10 @@ class Model {
     if (rivals.some((other) => this.#has(other) === true)) this.failure ??= `${kindOf(call)} got a key that is taken`
     if (isQueued(call) && older.some((other) => isAlike(other) && isQueued(other)))
       this.failure ??= `${kindOf(call)} has overtaken an older call`
-    if (rivals.some((other) => other.lock?.fencingToken >= lock.fencingToken))
-      this.failure ??= `the token ${lock.fencingToken} is not larger`
-    if (this.fencing !== lock.fencingToken > 0) this.failure ??= `the token is ${lock.fencingToken}`
+    const token = findToken(lock)
+    if (rivals.some((other) => other.lock && findToken(other.lock) >= token))
+      this.failure ??= `the token ${token} is not larger`
+    if (this.fencing !== token > 0) this.failure ??= `the token is ${token}`
     call.lock = lock
     const shown = [[key].flat(), ttl, signal.aborted]
     if (`${shown}` !== `${[call.keys, call.ttl, false]}`) this.failure ??= `the lock has key, ttl, aborted: ${shown}`

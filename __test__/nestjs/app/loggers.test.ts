@@ -1,5 +1,5 @@
-// Where the full explanation of a lock error ends up if the application does not handle the error: in the log, and not
-// with the client.
+// What the usual loggers make of lock errors and locks. The full explanation of an error that the application does not
+// handle ends up in the log, and not with the client.
 
 import { strict as assert } from 'node:assert'
 import { type TestContext, test } from 'node:test'
@@ -59,4 +59,14 @@ test('Fastify tells its client only that the key is busy, and logs the full expl
   assert.equal(response.json().message, 'could not lock the key: held by another call of this process')
   assert.doesNotMatch(response.body, /4711/)
   assert.match(lines.join(''), FULL_TEXT)
+})
+
+test('pino logs a lock that has no fencing token', async (t) => {
+  const redlock = new Redlock({ nodes: memory() })
+  t.after(() => redlock.close())
+  const lines: string[] = []
+  const logger = requireBesideNest('pino')({}, { write: (line: string) => lines.push(line) })
+
+  await redlock.withLock('lock:report', 5000, (lock) => logger.info({ lock }, 'locked'))
+  assert.equal(JSON.parse(lines.join('')).msg, 'locked')
 })
