@@ -23,6 +23,7 @@ const { createSuiteScope } = require('../helpers/suite')
 const { PATIENT } = require('../helpers/timeouts')
 const { sleep, waitFor } = require('../../testbed/wait')
 const { settings } = require('./settings')
+const { findToken } = require('../helpers/token')
 
 const TTL = 20_000
 const UNAVAILABLE = 'ERR_QUORUM_UNAVAILABLE'
@@ -68,7 +69,7 @@ function createLockTest({ capacity, options = {}, getKey = createKey, instanceOp
     const work = async (lock) => {
       assert.ok(holders.add(lock).size <= capacity, 'the key has too many holders')
       assert.equal(lock.degraded, setting.locksFrom === 'the fallback')
-      tokens.push(lock.fencingToken)
+      tokens.push(findToken(lock))
       await sleep(1)
       holders.delete(lock)
     }

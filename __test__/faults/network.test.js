@@ -24,6 +24,7 @@ const { startProxies, getUrls } = require('../../testbed/cluster')
 const { connectAllNodes, waitForWaiters, uniqueKey } = require('../helpers/quorlock')
 const { sleep, measureCall, waitFor, withTimeout } = require('../../testbed/wait')
 const { SIDE_BY_SIDE } = require('../helpers/suite')
+const { findToken } = require('../helpers/token')
 
 const TUNNEL = path.join(__dirname, 'fixtures', 'tunnel.js')
 
@@ -113,7 +114,7 @@ describe('two of three nodes run a request, and their replies are lost', SIDE_BY
     await lost
     assert.ok(lock.attempts > 1, 'the first round had no quorum')
     // With fencing, the IDs are arguments of a script, which this test does not parse.
-    if (!lock.fencingToken) {
+    if (!findToken(lock)) {
       await waitFor(() => ids.includes(lock.id), { what: 'the last request has reached the first node' })
       assert.ok(ids.length > 1 && ids.at(-1) === lock.id, String(ids))
     }

@@ -60,7 +60,7 @@ export class RotatingTokens {
     await Promise.all(
       marked.map(({ tenant }) =>
         // The whole error of an HTTP client may contain the tokens.
-        this.accessToken(tenant).catch((error) => console.error(error.message)),
+        this.accessToken(tenant).catch((error) => console.error(error.stack)),
       ),
     )
   }

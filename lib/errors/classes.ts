@@ -49,8 +49,9 @@ export class LockError extends Error {
    * to clients.
    *
    * @example
-   * ```text
-   * could not lock "lock:report": held by orders@pod-7f9c:17 for 2.0 s after 3 attempts in 2.0 s (redis-1:6379 refused)
+   * ```ts
+   * console.log(error.message) // could not lock the key: held by another caller
+   * console.log(error.detail) // could not lock "lock:report": held by orders@pod-7f9c:17 for 2.0 s after …
    * ```
    */
   declare readonly detail: string

@@ -1,7 +1,7 @@
 // The exception filter for requests that got no lock. Over HTTP, it responds with 409 if someone else holds the lock,
 // and with 503 if no quorum could vote or the application is shutting down. gRPC gets the corresponding statuses, and
-// other transports get the same messages in the format of Nest's own errors. A response never contains the message of
-// the lock error itself, because that names keys and nodes.
+// other transports get the same messages in the format of Nest's own errors. The messages are written for end
+// users, unlike those of the lock errors themselves.
 
 import { ServerResponse } from 'node:http'
 import { Http2ServerResponse } from 'node:http2'
@@ -43,7 +43,7 @@ const DEFAULT_RETRY_AFTER_MS = 1000
 /**
  * Responds to requests that got no lock, without revealing keys or node names. `RedlockModule` registers it as a global
  * filter, unless you set `exceptionFilter: false`. Nest tries it last, so a filter that catches everything gets the
- * lock errors first, with their keys and node names, unless you register this one as in the example.
+ * lock errors first, unless you register this one as in the example.
  *
  * - **HTTP,** on Express and Fastify: the status is 409 if others held the lock until the wait ended, and 503 if no
  *   quorum could vote or the application is shutting down. The body has `statusCode`, `error`, `message` and `code`.

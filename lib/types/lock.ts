@@ -263,7 +263,8 @@ export interface DistributedLock extends AsyncDisposable {
 
   /**
    * Releases the lock, and does nothing if this object does not hold it. If a `tryAcquire` is in progress, it waits for
-   * that first. It never rejects.
+   * that first. It never rejects. After the object has refused callers, only the last of their calls and the holder's
+   * releases the lock.
    *
    * @example
    * ```ts

@@ -248,6 +248,7 @@ describe('the process after a loss', SIDE_BY_SIDE, () => {
 
   test('quorlock keeps the process running when a lock is lost', async (t) => {
     const { code, stdout, stderr } = await runAndLoseLock(t, 'quorlock-holder.cjs')
-    assert.deepEqual({ code, stdout, stderr }, { code: 0, stdout: 'lost\n', stderr: '' })
+    assert.deepEqual({ code, stdout }, { code: 0, stdout: 'lost\n' })
+    assert.match(stderr, /^.*\[QUORLOCK_LOST\].*\n.*--trace-warnings.*\n$/)
   })
 })

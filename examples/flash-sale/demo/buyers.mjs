@@ -25,7 +25,10 @@ async function sell() {
 // Each message is one buyer.
 process.on('message', async ({ isLocked }) => {
   const from = performance.now()
-  const answer = await (isLocked ? sellInTurn() : sell()).catch((error) => ({ sold: 0, failure: String(error) }))
+  const answer = await (isLocked ? sellInTurn() : sell()).catch((error) => ({
+    sold: 0,
+    failure: error.detail ?? String(error),
+  }))
   process.send({ ...answer, ms: performance.now() - from })
 })
 process.on('disconnect', () => process.exit())

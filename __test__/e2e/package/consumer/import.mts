@@ -34,7 +34,8 @@ assert.equal(length, 32)
   assert.ok(lock.fencingToken > token)
   await lock.release()
   // @ts-expect-error without fencing
-  await redlock.withLock('order', 5000, (plain) => plain.fencingToken)
+  const unfenced = redlock.withLock('order', 5000, (plain) => plain.fencingToken)
+  await assert.rejects(unfenced, /fencing: true/)
   // what needs no token takes each instance, and what needs one only those that have it
   const instances: Redlock[] = [
     redlock,

@@ -120,7 +120,7 @@ export default {
 
     const reported = []
     const withSample = (app) => addLockFilter(app, ({ code }) => reported.push(code))
-    assert.deepEqual(await redeemInOutage(() => {}), { status: 500, revealsKey: true })
+    assert.deepEqual(await redeemInOutage(() => {}), { status: 500, revealsKey: false })
     assert.deepEqual(await redeemInOutage(withSample), { status: 503, revealsKey: false })
     assert.deepEqual(reported, ['ERR_QUORUM_UNAVAILABLE'])
   },
