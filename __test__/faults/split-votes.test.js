@@ -186,6 +186,10 @@ test('tryAcquire() resolves with null if the server that is down had the other c
 
   await cluster.servers[0].stop()
   assert.equal(await redlock.tryAcquire(key, TTL), null)
+
+  // These also get in each other's way, on the server where the key is free.
+  const results = await Promise.all(Array.from({ length: 20 }, () => redlock.tryAcquire(key, TTL)))
+  assert.deepEqual(results, Array(20).fill(null))
 })
 
 test('tryAcquire() tries again if its grant has expired while the event loop was blocked', async (t) => {

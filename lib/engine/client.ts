@@ -467,7 +467,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   #finishStage(call: Call, request: LockRequest, kind: FailureKind, detail: binding.CallDetail): void {
     const nextStage = getNextStage(request, this.settings, detail)
 
-    if (isStillBlocked(request, detail)) {
+    if (isStillBlocked(request, this.settings, detail)) {
       this.#settleCall(call, RecordKind.Contended, detail)
     } else if (nextStage === null) {
       this.#settleCall(call, kind, detail)

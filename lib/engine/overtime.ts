@@ -16,6 +16,9 @@ const SHORT_STAGES_MS = [10, 10]
 /** Shared holders do not exclude each other, so they count as one. */
 const SHARED = 'shared'
 
+/** The value of `VoteDetail.vote` for a grant. */
+const GRANTED = 0
+
 export function getOvertime(request: LockRequest, settings: Settings): OvertimeConfig {
   const periodMs = getRetryPeriodMs(request, settings)
 
@@ -24,9 +27,17 @@ export function getOvertime(request: LockRequest, settings: Settings): OvertimeC
   return { undecided: SHORT_STAGES_MS[request.earlierStages?.count ?? 0] ?? periodMs, outage: 0 }
 }
 
-/** Whether the lock that was in the call's way at the end of this stage had also been there after the previous one. */
-export function isStillBlocked({ earlierStages }: LockRequest, detail: CallDetail): boolean {
-  return earlierStages?.blocker !== undefined && earlierStages.blocker === findOnlyBlocker(detail)
+/** Whether one lock has been in the call's way at the end of this stage and of the previous one, and may be valid. */
+export function isStillBlocked({ earlierStages }: LockRequest, { native }: Settings, detail: CallDetail): boolean {
+  const blockers = listBlockers(detail)
+  const [lasting, ...further] = new Set(blockers.filter((blocker) => earlierStages?.blockers.includes(blocker)))
+  if (lasting === undefined || further.length > 0) return false
+
+  // The attempts of other calls may be in the way too. The lock then only counts if it may have a quorum without them.
+  const rivalCount = blockers.filter((blocker) => blocker !== lasting).length
+  const grantCount = detail.votes.filter(({ vote }) => vote === GRANTED).length
+  const mayHaveQuorum = native.nodes.length - rivalCount - grantCount >= native.quorum
+  return rivalCount === 0 || mayHaveQuorum || detail.hasYoungVoters
 }
 
 /** Returns the request for the next stage, or null if the one that has ended with `detail` was the last. */
@@ -34,13 +45,11 @@ export function getNextStage(request: LockRequest, settings: Settings, detail: C
   const count = (request.earlierStages?.count ?? 0) + 1
   if (!request.needsVerdict || request.method === 'tryWithLock' || count > SHORT_STAGES_MS.length) return null
 
-  const earlierStages = { count, attempts: detail.attempts, blocker: findOnlyBlocker(detail) }
+  const earlierStages = { count, attempts: detail.attempts, blockers: listBlockers(detail) }
   return { ...withWait(request, settings, 0), earlierStages }
 }
 
-/** Returns undefined if the nodes have named no lock, or different ones. */
-function findOnlyBlocker({ votes }: CallDetail): string | undefined {
-  const values = votes.flatMap(({ holder }) => holder ?? [])
-  const blockers = new Set(values.map((value) => (parseLockValue(value)?.shared ? SHARED : value)))
-  return blockers.size === 1 ? [...blockers][0] : undefined
+/** Lists the lock that each refusing node has named. */
+function listBlockers({ votes }: CallDetail): string[] {
+  return votes.flatMap(({ holder }) => holder ?? []).map((value) => (parseLockValue(value)?.shared ? SHARED : value))
 }
