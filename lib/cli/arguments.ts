@@ -10,9 +10,19 @@ export interface ParsedArguments {
   positionals: string[]
 }
 
-/** The start of a node's URL. A key may contain a URL, but hardly begins with one of these. */
-const NODE_URL = /^['"\s]*((redis|valkey)[a-z+]*|unix):\/\//i
-const URL_WITH_PASSWORD = /:\/\/([^/]*:.*@|.*password=)/is
+/** How nodes are written, and keys hardly ever. A key may contain a URL, but does not begin with one of these. */
+const NODE_FORMS = [
+  /^(\w+=)?[,'"\s]*((redis|valkey)[a-z+]*|unix):\/\//i,
+  /^,?(.*@)?(localhost|\d+(\.\d+){3}|\[[\da-f:]+\]):\d+,?$/i,
+]
+
+/** How the URLs and connection strings of the usual clients contain a password. */
+const PASSWORD_FORMS = [
+  /(redis|valkey)[a-z+]*:\/\/.*@/is,
+  /:\/\/[^/]*:[^/]*@/,
+  /^:.+@.+:\d+$/s,
+  /[?&,;](sentinel_)?password=/i,
+]
 
 const NODES_HINT = 'Name the nodes with --nodes, and separate several with commas: --nodes redis://a,redis://b'
 
@@ -35,7 +45,7 @@ export function parseArguments(args: string[], specs: Record<string, OptionSpec>
   for (const [index, { name, value = '' }] of given.entries()) {
     if (name === 'nodes') continue
     if (given.findIndex((other) => other.name === name) < index) throw new Error(`--${name} is given more than once`)
-    if (URL_WITH_PASSWORD.test(value)) throw new Error(`--${name} takes no URL. ${NODES_HINT}`)
+    if (hasPassword(value)) throw new Error(`--${name} takes no URL. ${NODES_HINT}`)
   }
 
   // After `--`, the user has said that an argument is a key, whatever it looks like.
@@ -43,7 +53,7 @@ export function parseArguments(args: string[], specs: Record<string, OptionSpec>
   for (const token of tokens) {
     if (token.kind !== 'positional') continue
 
-    if (URL_WITH_PASSWORD.test(token.value)) throw new Error(`an argument has a URL with a password. ${NODES_HINT}`)
+    if (hasPassword(token.value)) throw new Error(`an argument seems to contain a password. ${NODES_HINT}`)
     if (token.index < end && looksLikeNode(token.value, [values.nodes ?? []].flat())) {
       throw new Error(`an argument looks like a node. ${NODES_HINT}. If it is a key, put it last, after --`)
     }
@@ -59,10 +69,15 @@ function explainUnknownOption(text: string): string {
   return `unknown option that begins with ${name}. An option and its value are two arguments, or are joined by "="`
 }
 
-/** Without a scheme, an address looks like a key, so it only counts if it has the same port as one of the `nodes`. */
+function hasPassword(text: string): boolean {
+  return PASSWORD_FORMS.some((form) => form.test(text))
+}
+
+/** Without a scheme, a host name and port look like a key, so they only count if one of the `nodes` has that port. */
 function looksLikeNode(argument: string, nodes: string[]): boolean {
   const port = findBarePort(argument)
-  return NODE_URL.test(argument) || (port !== undefined && nodes.some((node) => findBarePort(node) === port))
+  const hasSamePort = port !== undefined && nodes.some((node) => findBarePort(node) === port)
+  return hasSamePort || NODE_FORMS.some((form) => form.test(argument))
 }
 
 /** Returns the port of `host:port`, which may be the last of a list, or be followed by a comma. */

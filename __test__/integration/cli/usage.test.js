@@ -79,7 +79,12 @@ test('the command line refuses a node in the wrong place, and never prints its p
     [['inspect', 'key', '--prefix', a], several],
     [['unlock', '--nodes', a, b], several],
     [['unlock', '--nodes', 'redis://127.0.0.1:1,', 'redis://127.0.0.1:2'], several],
-    [['unlock', '--nodes', '127.0.0.1:1', '127.0.0.2:1'], several],
+    [['unlock', '--nodes', 'localhost:1', 'redis-2:1'], several],
+    [['unlock', '--nodes', 'redis://127.0.0.1:1', '127.0.0.1:2'], several],
+    [['list', '--nodes', 'redis://127.0.0.1:1', ',redis://127.0.0.1:2'], several],
+    [['list', '--', ':S3cret@redis-2:6379'], several],
+    [['list', '--', 'redis://S3cret@redis-2'], several],
+    [['list', 'redis-2:6379,password=S3cret'], several],
     [['doctor', `--nodes ${a}`], /begins with --nodes\. An option and its value are two arguments/],
     [['doctor', `--nodes${a}`], /unknown option/],
     [['doctor', `--node=${a}`], /unknown option --node\n/],
@@ -99,7 +104,7 @@ test('the command line counts every --nodes, and takes a key that contains a URL
   const { urls } = await startCluster(t)
   const nodes = urls.flatMap((url) => ['--nodes', url])
 
-  for (const words of [['lock:https://example.com/a@b'], ['--', 'redis://cache']]) {
+  for (const words of [['lock:https://example.com:8443/@ann'], ['--', 'redis://cache']]) {
     const { key, nodes: asked } = JSON.parse((await quorlock([], 'inspect', '--json', ...nodes, ...words)).stdout)
     assert.deepEqual([key, asked.length], [words.at(-1), 3])
   }
