@@ -65,12 +65,8 @@ class DistributedLock implements api.DistributedLock {
   /** The acquisition that is in progress, if any. */
   #pendingAcquire: Promise<MaybeFencedLock | null> | null = null
 
-  /** How many more callers than the holder may still call `release()` for the present lock. */
+  /** How many calls of `release()` may still come from callers other than the holder. */
   #refusedCount = 0
-  /** How many callers have been refused so recently that their `finally` blocks are only running now. */
-  #justRefusedCount = 0
-  /** Set while a lock that is renewed is waiting for its end. See `#expireLater`. */
-  #cancelExpiry: (() => void) | null = null
 
   constructor(provider: Provider, resource: LockKey, { ttl, settings, options }: DistributedLockConfig) {
     this.#provider = provider
@@ -102,12 +98,18 @@ class DistributedLock implements api.DistributedLock {
     if (this.#pendingAcquire !== null) throw this.#refuse('is being acquired')
     if (this.isHeld) throw this.#refuse('holds it already')
 
-    this.#refusedCount = 0
-    this.#pendingAcquire = this.#acquire(this.#takeLock(), timeout, signal)
+    // Refused callers that have not called `release()` by the time that a lock expires are not expected to any more.
+    const lostLock = this.#lock
+    if (lostLock !== null) this.#refusedCount = 0
+
+    this.#lock = null
+    this.#pendingAcquire = this.#acquire(lostLock, timeout, signal)
     try {
       this.#lock = await this.#pendingAcquire
     } finally {
       this.#pendingAcquire = null
+      // If this caller has failed too, its own `release()` must not be taken for that of a refused one.
+      if (this.#lock === null && this.#refusedCount > 0) this.#refusedCount += 1
     }
 
     return this.#lock !== null
@@ -119,7 +121,6 @@ class DistributedLock implements api.DistributedLock {
 
     try {
       await this.#lock.extend(duration)
-      if (this.#cancelExpiry !== null) this.#expireLater(duration)
       return true
     } catch (error) {
       if (error instanceof LockLostError) return false
@@ -128,53 +129,29 @@ class DistributedLock implements api.DistributedLock {
   }
 
   async release(): Promise<void> {
-    if (this.#refusedCount > 0) return this.#keepForOthers()
+    if (this.#refusedCount > 0) {
+      this.#refusedCount -= 1
+      return
+    }
 
     if (this.#pendingAcquire !== null) await this.#pendingAcquire.catch(() => null)
-    await this.#takeLock()?.release()
+
+    const lock = this.#lock
+    this.#lock = null
+    await lock?.release()
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release()
   }
 
-  #takeLock(): MaybeFencedLock | null {
-    this.#cancelExpiry?.()
-    this.#cancelExpiry = null
-
-    const lock = this.#lock
-    this.#lock = null
-    return lock
-  }
-
-  /** Handles a `release()` that is not the last. Unless it directly follows a refusal, it may be the holder's. */
-  #keepForOthers(): void {
-    this.#refusedCount -= 1
-
-    if (this.#justRefusedCount > 0) this.#justRefusedCount -= 1
-    else if (this.#options.renew && this.#lock !== null) this.#expireLater(this.#lock.ttl)
-  }
-
-  /** The refused callers may never call `release()`, so a lock that is renewed has to end like one that is not. */
-  #expireLater(ms: number): void {
-    this.#cancelExpiry?.()
-    this.#cancelExpiry = this.#settings.clock.after(ms, () => this.#takeLock()?.release(), { unref: true })
-  }
-
   /** The caller may well take the error for ordinary contention, which is why there is a warning too. */
   #refuse(state: 'is being acquired' | 'holds it already'): LockError {
     this.#refusedCount += 1
-    this.#justRefusedCount += 1
-    // A tick that is queued from a microtask runs after all others, and so after the caller's `finally` block.
-    Promise.resolve().then(() => process.nextTick(() => this.#endRefusals()))
 
     const error = alreadyAcquiredError(this.#resource, state)
     if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.detail)
     return error
-  }
-
-  #endRefusals(): void {
-    this.#justRefusedCount = 0
   }
 
   async #acquire(

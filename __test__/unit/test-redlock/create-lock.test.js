@@ -7,10 +7,11 @@ const { test } = require('node:test')
 const { open } = require('./helpers')
 
 const TTL = 1000
+const MAX_HOLD = 10 * TTL
 
 /** Returns an object whose lock is held, and a function that tells whether another process can get its key. */
 async function holdShared(t, options) {
-  const redlock = open(t)
+  const redlock = open(t, { maxHold: MAX_HOLD })
   const rival = open(t, { with: redlock })
   const mutex = redlock.createLock('report', { ttl: TTL, ...options })
   assert.equal(await mutex.tryAcquire(), true)
@@ -47,8 +48,10 @@ test('the release() of a caller that is refused during the acquisition leaves th
 
 test("a refused caller's release() does not stop the renewal of the holder's lock", async (t) => {
   const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
-  await assert.rejects(tryWithFinally(mutex), REFUSED)
-  await redlock.advance(10 * TTL)
+  await assert.rejects(mutex.tryAcquire(), REFUSED)
+  await redlock.advance(1)
+  await mutex.release()
+  await redlock.advance(5 * TTL)
   assert.deepEqual([mutex.isHeld, await isFree()], [true, false])
 })
 
@@ -56,11 +59,10 @@ for (const renew of [false, true]) {
   test(`if a refused caller never calls release(), the lock expires, and the object works as before (renew: ${renew})`, async (t) => {
     const { redlock, mutex, isFree } = await holdShared(t, { renew })
     await assert.rejects(mutex.tryAcquire(), REFUSED)
-    await redlock.advance(1)
 
     await mutex.release()
     assert.equal(await isFree(), false)
-    await redlock.advance(TTL)
+    await redlock.advance(renew ? MAX_HOLD + TTL : TTL)
     assert.equal(await isFree(), true)
 
     assert.equal(await mutex.tryAcquire(), true)
@@ -69,13 +71,19 @@ for (const renew of [false, true]) {
   })
 }
 
-test("after a release() that may be anybody's, the holder of a renewed lock keeps it by extending it", async (t) => {
-  const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
-  await assert.rejects(mutex.tryAcquire(), REFUSED)
-  await redlock.advance(1)
+test('the late release() of a caller that was refused during a failed acquisition leaves the next holder alone', async (t) => {
+  const { redlock, mutex, isFree } = await holdShared(t)
   await mutex.release()
+  const other = await redlock.acquire('report', TTL)
 
-  assert.equal(await mutex.extend(5 * TTL), true)
-  await redlock.advance(4 * TTL)
+  const first = tryWithFinally(mutex)
+  await assert.rejects(mutex.tryAcquire(), REFUSED)
+  await first
+  await other.release()
+
+  assert.equal(await mutex.tryAcquire(), true)
+  await mutex.release() // that of the refused caller
   assert.equal(await isFree(), false)
+  await mutex.release()
+  assert.equal(await isFree(), true)
 })
