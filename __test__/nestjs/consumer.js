@@ -24,11 +24,16 @@ const compilerOptions = {
   rootDir: '.',
 }
 
+/** The project that has Nest and the packages beside it. A variable may name another one than that with the pinned versions. */
+function findPackages(version) {
+  return process.env.QUORLOCK_TEST_NEST_PACKAGES ?? path.join(root, 'testbed/packages', `nest-${version}`)
+}
+
 /** @param {10 | 11 | 12} version */
 function projectOf(version) {
   const folder = installed()
   const modules = path.join(folder, 'node_modules')
-  const nest = path.join(root, 'testbed/packages', `nest-${version}`, 'node_modules')
+  const nest = path.join(findPackages(version), 'node_modules')
   linkAll(path.join(root, 'node_modules', '@types'), path.join(modules, '@types'))
   for (const scope of ['@nestjs', '@types']) linkAll(path.join(nest, scope), path.join(modules, scope))
   linkAll(nest, modules)
@@ -91,4 +96,4 @@ async function runNode(args, { cwd, env }) {
   return output
 }
 
-module.exports = { compile, projectOf, consumerOf, linkAll, runNode, sources }
+module.exports = { compile, findPackages, projectOf, consumerOf, linkAll, runNode, sources }

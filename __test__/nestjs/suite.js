@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
-const { compile, consumerOf, runNode, sources } = require('./consumer')
+const { compile, consumerOf, findPackages, runNode, sources } = require('./consumer')
 const matrix = require('../../testbed/compilers')
 
 /**
@@ -124,6 +124,7 @@ async function runFiles(share, { folder, version, type, part, driver }) {
   const env = {
     QUORLOCK_TEST_TESTBED: path.join(__dirname, '../../testbed'),
     QUORLOCK_TEST_NEST: String(version),
+    QUORLOCK_TEST_NEST_PACKAGES: findPackages(version),
     QUORLOCK_TEST_STORAGE_DRIVER: driver,
   }
 

@@ -4,7 +4,8 @@
 //
 // Nest calls each hook for one module after the other, in descending order of the modules' `distance` from the root, so
 // the two modules in this file give themselves the extreme distances. Nest 11 and 12 reverse that order at shutdown
-// whereas Nest 10 does not, which is why both modules begin the shutdown.
+// whereas Nest 10 does not, which is why both modules begin the shutdown. Nest 12.8 also moves the modules that a global
+// module injects from to the front of the start-up, so no global module may inject the providers of this file.
 //
 // `distance` is a public property, but Nest's manual does not mention it. If Nest ever ignored it, the hooks would
 // still run, only in the ordinary order.

@@ -4,10 +4,10 @@
 import { strict as assert } from 'node:assert'
 import { type TestContext, test } from 'node:test'
 import { BullModule, Processor, WorkerHost } from '@nestjs/bullmq'
-import { Controller, Get, type INestApplicationContext, Injectable, type ModuleMetadata } from '@nestjs/common'
+import { Controller, Get, type INestApplicationContext, Inject, Injectable, type ModuleMetadata } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { ExpressAdapter } from '@nestjs/platform-express'
-import { type Job, Queue } from 'bullmq'
+import { type Job, Queue, Worker } from 'bullmq'
 import type { Lock } from 'quorlock'
 import { currentLock, RedlockModule, RedlockService, TryWithLock, WithLock } from 'quorlock/nestjs'
 import { DataSource } from 'typeorm'
@@ -116,18 +116,33 @@ test('a running BullMQ job keeps its lock until it finishes, even while the appl
   assert.deepEqual(returnvalue, { id: 8, isHeld: true, node: 'up' })
 })
 
-// BullMQ's workers take jobs until Nest's last hook, also while a shutdown waits for a request.
+// Before @nestjs/bullmq 12.0.2, workers take jobs until Nest's last hook, also while a shutdown waits for a request.
 
 const TRYING_QUEUE = 'try-with-lock'
+const CONNECTION = 'connection'
 
-@Processor(TRYING_QUEUE)
-class TryingProcessor extends WorkerHost {
+/** Has a worker of its own, which goes on until the last hook with every version. */
+@Injectable()
+class TryingProcessor {
   ran = 0
+  readonly #worker: Worker
+
+  constructor(@Inject(CONNECTION) connection: { host: string; port: number }) {
+    this.#worker = new Worker(TRYING_QUEUE, (job) => this.process(job), { connection, autorun: false })
+  }
 
   @TryWithLock(orderKey, { ttl: 5000, wait: 0 })
   async process(_job: Job<{ id: number }>): Promise<string | undefined> {
     this.ran += 1
     return 'ran'
+  }
+
+  onApplicationBootstrap() {
+    void this.#worker.run()
+  }
+
+  onApplicationShutdown() {
+    return this.#worker.close()
   }
 }
 
@@ -154,9 +169,13 @@ async function prepareSlowShutdown(t: TestContext) {
   const { startApp, connection, openQueue } = await startServers(t)
   const db = { query: t.mock.fn(async () => []) }
   const start = (lockNodes?: Server[]) => {
-    const names = [{ name: TRYING_QUEUE }, { name: QUEUE }]
-    const imports = [BullModule.forRoot({ connection }), BullModule.registerQueue(...names)]
-    const providers = [TryingProcessor, OrderProcessor, { provide: DataSource, useValue: db }]
+    const imports = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: QUEUE })]
+    const providers = [
+      TryingProcessor,
+      OrderProcessor,
+      { provide: CONNECTION, useValue: connection },
+      { provide: DataSource, useValue: db },
+    ]
     return startApp({ imports, providers, controllers: [Slow] }, lockNodes)
   }
   /** An application that closes while a request is under way, so that its workers go on taking jobs. */
@@ -164,7 +183,7 @@ async function prepareSlowShutdown(t: TestContext) {
     const app = await start()
     const slow = app.get(Slow)
     requests.push(slow)
-    const request = fetch(`http://127.0.0.1:${app.getHttpServer().address().port}/slow`)
+    const request = fetch(`${await app.getUrl()}/slow`)
     await waitFor(() => slow.hasRequest, { what: 'the request is under way' })
     const closing = app.close()
     await waitFor(() => !app.getHttpServer().listening, { what: 'Nest waits for the request' })

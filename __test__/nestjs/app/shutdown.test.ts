@@ -18,6 +18,7 @@ import {
   memory,
   moduleOf,
   nest,
+  ordersByInjection,
   PATIENT,
   Recorder,
   requireBesideNest,
@@ -152,12 +153,17 @@ test('the holders of each Redlock instance get its whole shutdownTimeout, and th
 })
 
 test('RedlockModule stays open during the shutdown of a global module that is imported after it (on Nest 10, before it)', async () => {
-  for (const order of [redlockFirst, redlockLast]) {
-    const { app } = await startApp({}, (redlock) => order(redlock, { module: workers(), global: true }))
-    await app.close()
-    const isEarly = nest === 10 ? order === redlockFirst : order === redlockLast
-    assert.deepEqual(timeline, ['before', `worker: redlock ${isEarly ? 'closed' : 'up'}`])
-  }
+  const order = nest === 10 ? redlockLast : redlockFirst
+  const { app } = await startApp({}, (redlock) => order(redlock, { module: workers(), global: true }))
+  await app.close()
+  assert.deepEqual(timeline, ['before', 'worker: redlock up'])
+})
+
+test('in the other order, RedlockModule closes before that module, unless Nest orders global modules by what they inject', async () => {
+  const order = nest === 10 ? redlockFirst : redlockLast
+  const { app } = await startApp({}, (redlock) => order(redlock, { module: workers(), global: true }))
+  await app.close()
+  assert.deepEqual(timeline, ['before', `worker: redlock ${ordersByInjection ? 'up' : 'closed'}`])
 })
 
 test('closing an application that never started, or whose start failed, closes its Redlock', async () => {

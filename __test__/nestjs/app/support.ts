@@ -7,13 +7,16 @@ import { dirname, join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { type INestApplicationContext, Module, type ModuleMetadata } from '@nestjs/common'
-import { NestFactory } from '@nestjs/core'
+import { NestApplicationContext, NestFactory } from '@nestjs/core'
 import type { Redlock } from 'quorlock'
 
 const folder = process.env.QUORLOCK_TEST_TESTBED ?? ''
 const load = createRequire(join(folder, 'support.js'))
 
 export const nest = Number(process.env.QUORLOCK_TEST_NEST)
+
+/** Whether a global module shuts down before the modules that it injects from, as it does in Nest 12.8. */
+export const ordersByInjection = 'prioritizeGlobalModules' in NestApplicationContext.prototype
 
 export const { waitFor, withTimeout, blockEventLoop } = load('./wait.js') as {
   waitFor: (condition: () => unknown, options?: { what?: string; deadline?: number }) => Promise<unknown>
@@ -79,7 +82,7 @@ export async function postgres() {
 export const required = createRequire(join(process.cwd(), 'app.js'))
 
 /** Loads a package that only some versions of Nest have beside them, and that therefore cannot be imported. */
-export const requireBesideNest = createRequire(join(folder, 'packages', `nest-${nest}`, 'package.json'))
+export const requireBesideNest = createRequire(join(process.env.QUORLOCK_TEST_NEST_PACKAGES ?? '', 'package.json'))
 
 /** What `require` gives after its cache was emptied, or from a second installation. */
 export function anotherCopy<T>(name: string): T {

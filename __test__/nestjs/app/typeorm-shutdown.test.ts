@@ -17,8 +17,10 @@ import {
   createDeferred,
   freePort,
   isRefusing,
+  memory,
   moduleOf,
   nest,
+  ordersByInjection,
   PATIENT,
   postgres,
   servers,
@@ -98,6 +100,11 @@ class Last {
 @Module({ providers: [Last] })
 class LastModule {}
 
+/** Global, and needs the locks. */
+@Global()
+@Module({ providers: [{ provide: 'tokens', useFactory: (redlock) => ({ redlock }), inject: [RedlockService] }] })
+class AuthModule {}
+
 const database = () => {
   const { user: username, ...options } = server.options
   return TypeOrmModule.forRoot({ type: 'postgres', username, ...options })
@@ -120,7 +127,7 @@ async function startApp(t: TestContext, layer: 'nodes' | 'fallback', providers: 
   const queues = [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: QUEUE })]
   const ordered =
     nest === 10 ? [moduleOf({ imports: [locks] }), database(), FallbackModule] : [database(), FallbackModule, locks]
-  const imports = [...ordered, LastModule, ...queues]
+  const imports = [...ordered, LastModule, AuthModule, ...queues]
   const module = moduleOf({ imports, providers: [Work, ...providers] })
   const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false })
   let closing: Promise<void> | undefined
@@ -174,6 +181,22 @@ describe('with TypeORM, BullMQ and a fallback', () => {
       await lockedCall
       assert.deepEqual(work.outcome, { isWritten: true, isHeld: true, degraded: layer === 'fallback' })
     }
+  })
+
+  test('a global module that needs the locks and comes first makes TypeORM close under a holder, if Nest orders by injection', async () => {
+    const locks = RedlockModule.forRoot({ nodes: memory(), logger: false, shutdownTimeout: 60_000 })
+    const ordered = nest === 10 ? [moduleOf({ imports: [locks] }), database()] : [database(), locks]
+    const module = moduleOf({ imports: [AuthModule, ...ordered], providers: [Work] })
+    const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false })
+    const [work, redlock] = [app.get(Work), app.get(RedlockService, { strict: false })]
+
+    const lockedCall = redlock.withLock('lock:section', 5000, (lock) => work.run(lock))
+    await waitFor(() => work.isRunning, { what: 'the callback is running' })
+    const closing = app.close()
+    await waitFor(() => isRefusing(redlock), { what: 'RedlockModule waits' })
+    work.finish()
+    await withTimeout(20_000, Promise.all([closing, lockedCall]))
+    assert.deepEqual(work.outcome, { isWritten: !ordersByInjection, isHeld: true, degraded: false })
   })
 
   test('with a shutdownTimeout of 0, the Postgres fallback still grants a free key, and ends the wait for a held one', async (t) => {

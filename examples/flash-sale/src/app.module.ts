@@ -11,7 +11,7 @@ import { TestingController } from './testing.controller.js'
 
 @Module({
   imports: [
-    // Nest shuts down global modules last, in reverse order, so the locks close before the database does.
+    // The global module that starts first shuts down last, so the locks close before the database does.
     TypeOrmModule.forRoot({ ...database }),
     LocksModule,
     OrdersModule,

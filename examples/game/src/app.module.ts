@@ -15,7 +15,7 @@ import { ZonesService } from './zones/zones.service.js'
 
 @Module({
   imports: [
-    // Nest shuts down global modules last, in reverse order, so the locks close before the database does.
+    // The global module that starts first shuts down last, so the locks close before the database does.
     TypeOrmModule.forRoot({ ...database }),
     RedlockModule.forRoot({ nodes: settings.lockNodes, maxTtl: LOCK_TTL_MS, clientName: 'game' }),
     ScheduleModule.forRoot(),
