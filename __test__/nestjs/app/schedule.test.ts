@@ -274,6 +274,25 @@ test('a job that outlasts shutdownTimeout keeps its lock during the other hooks,
   assert.deepEqual([heldDuringHook, report.lock?.signal.reason.reason], [[true], 'closed'])
 })
 
+test('with waitForCompletion, a job that outlasts shutdownTimeout does not hold up the shutdown either', async (t) => {
+  const finished = createDeferred()
+  t.after(finished.resolve)
+  let lock: Lock | undefined
+  class Import {
+    @DistributedCron('* * * * * *', { name: 'import', ...{ waitForCompletion: true } })
+    run() {
+      lock = currentLock()
+      return finished.promise
+    }
+  }
+
+  const imports = [ScheduleModule.forRoot(), RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 50 })]
+  const app = await start(t, { imports, providers: [Import] })
+  await waitFor(() => lock)
+  await withTimeout(20_000, app.close())
+  assert.equal(lock?.signal.reason.reason, 'closed')
+})
+
 test('a shutdown that has waited a second for a job names it in one line of the log', async (t) => {
   const ends = { quick: createDeferred(), slow: createDeferred() }
   let runningCount = 0

@@ -359,6 +359,20 @@ for (const fallback of [undefined, 'local'] as const) {
   })
 }
 
+test('with waitForCompletion, a replica leaves out the ticks that are due during its own run, without a warning', async (t) => {
+  const { addReplica, pass, getProblems } = createCluster(t)
+  const finished = createDeferred()
+  t.after(finished.resolve)
+  const { Job, runs } = createJob('* * * * * *', { waitForCompletion: true } as object, () => finished.promise)
+  await addReplica(Job)
+
+  await pass(3 * SECOND, SECOND)
+  finished.resolve()
+  await pass(0.5 * SECOND)
+  await pass(0.5 * SECOND)
+  assert.deepEqual([runs, getProblems()], [['12:00:31', '12:00:34'], []])
+})
+
 test('a tick still runs if the nodes grant its claim only after the next tick was due', async (t) => {
   const { nodes, addReplica, pass, getProblems } = createCluster(t)
   const { Job, runs } = createJob('* * * * * *')

@@ -87,7 +87,7 @@ export function DistributedCron(
 ): JobDecorator {
   validateObject(`options of ${DECORATOR}`, options, "be an object like { name: 'nightly-report' }")
 
-  const { ttl, maxHold = DEFAULT_MAX_HOLD_MS, redlockName = DEFAULT_NAME, ...cronOptions } = options
+  const { ttl, maxHold = DEFAULT_MAX_HOLD_MS, redlockName = DEFAULT_NAME, waitForCompletion, ...cronOptions } = options
   const { name } = cronOptions
   const key = `lock:job:${name}`
   validateKey(name, `name of ${DECORATOR}`)
@@ -118,9 +118,12 @@ export function DistributedCron(
     injectContainer(prototype)
     declare(prototype, job)
 
+    const tick = (object: object) => runTick(job, object)
+    const onTick = waitForCompletion ? skipWhileRunning(tick) : tick
+
     const tickDescriptor = {
       value(this: object) {
-        return runTick(job, this)
+        return onTick(this)
       },
       writable: true,
       configurable: true,
@@ -129,4 +132,23 @@ export function DistributedCron(
     Object.defineProperty(prototype, tickProperty, tickDescriptor)
   }
   return decorate as JobDecorator
+}
+
+/**
+ * Takes the place of the scheduler's `waitForCompletion`, with which it would also hold up a shutdown for as long as
+ * the job runs, whatever `shutdownTimeout` says.
+ */
+function skipWhileRunning(tick: (object: object) => Promise<void>): (object: object) => Promise<void> {
+  const busyObjects = new WeakSet<object>()
+
+  return async (object) => {
+    if (busyObjects.has(object)) return
+
+    busyObjects.add(object)
+    try {
+      await tick(object)
+    } finally {
+      busyObjects.delete(object)
+    }
+  }
 }
