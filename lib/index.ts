@@ -69,7 +69,7 @@ export type { Fallback } from './fallback/fallback-lock'
 // The details of errors, and the state of nodes and locks
 
 export type { LockErrorDetails } from './errors/classes'
-export type { FoundLock, HeldLock, Inspection, NodeStats, Stats, Vote, VoteCode } from './types'
+export type { ElectionStats, FoundLock, HeldLock, Inspection, NodeStats, Stats, Vote, VoteCode } from './types'
 
 // Events and diagnostics channels
 

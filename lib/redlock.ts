@@ -16,7 +16,7 @@ import { nodesFromEnv } from './options/env'
 import { validateKey } from './options/keys'
 import { allowedOptions, parseOptions, type Settings, validateLimit } from './options/options'
 import type { Control, NodeControl } from './runtime/control'
-import { PARTS } from './runtime/symbols'
+import { CAMPAIGNS, PARTS } from './runtime/symbols'
 import type { ConnectOptions, FoundLock, HeldLock, Inspection, RedlockOptions, Stats, WithFencing } from './types'
 
 const DEFAULT_CONNECT_TIMEOUT_MS = 10_000
@@ -210,7 +210,9 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
    * ```
    */
   stats(): Stats {
-    return this.#redis.stats()
+    const stats = this.#redis.stats()
+    const elections = this[CAMPAIGNS]?.listElections() ?? []
+    return elections.length === 0 ? stats : { ...stats, elections }
   }
 
   /** @internal */

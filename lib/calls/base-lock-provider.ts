@@ -13,7 +13,7 @@ import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
 import type { LockCallback } from '../lock/source'
 import { CONTROL, type Control, INTERFACE_VERSION } from '../runtime/control'
-import { LOCK_CONTEXT, PARTS } from '../runtime/symbols'
+import { CAMPAIGNS, LOCK_CONTEXT, PARTS } from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -515,6 +515,11 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    */
   get [CONTROL](): Control | undefined {
     return #control in this ? this.#control : undefined
+  }
+
+  /** @internal */
+  get [CAMPAIGNS](): Campaigns | undefined {
+    return #campaigns in this ? this.#campaigns : undefined
   }
 
   /** @internal */

@@ -27,9 +27,11 @@ export function tryLock({ source, settings }: CallContext, request: LockRequest)
   return source.tryAcquire?.(request) ?? source.acquire(withWait(request, settings, 0))
 }
 
-/** Returns null unless somebody has subscribed. */
-export function startTrace({ emitter }: CallContext, { key, ttl, holdOptions }: LockRequest): AcquireTrace | null {
-  if (!channels.acquire.hasSubscribers) return null
+/** Returns null unless somebody has subscribed, and for a candidate, whose standby is no wait that anybody suffers. */
+export function startTrace({ emitter }: CallContext, request: LockRequest): AcquireTrace | null {
+  if (!channels.acquire.hasSubscribers || request.isLeadership) return null
+
+  const { key, ttl, holdOptions } = request
   return new AcquireTrace(emitter.subject, { key, ttl, limit: holdOptions.limit, shared: holdOptions.shared })
 }
 

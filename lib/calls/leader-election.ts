@@ -21,7 +21,7 @@ import { validateKey } from '../options/keys'
 import { parseRequest } from '../options/options'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import type { Clock } from '../runtime/clock'
-import type { Lock } from '../types'
+import type { ElectionStats, Lock } from '../types'
 import type { CallContext } from './context'
 import { runWithLock } from './with-lock'
 
@@ -42,12 +42,18 @@ interface Candidate {
   readonly stop: AbortController
   /** The caller's signal while we listen to it. `listenForAbort()` maintains this field. */
   signal: AbortSignalLike | null
+  /** Whether a request for the lock is pending. */
+  isWaiting: boolean
+  /** The lock of the latest term, which may have ended. */
+  lock: Lock | null
 }
 
 /** The running calls of `runAsLeader()` of one instance. */
 export class Campaigns {
   readonly #context: CallContext
   readonly #candidates = new Set<Candidate>()
+  /** See {@link standBy}. */
+  readonly #standbys = new Set<{ readonly key: string }>()
   #isStopped = false
 
   constructor(context: CallContext) {
@@ -71,7 +77,7 @@ export class Campaigns {
     if (this.#isStopped || this.#context.source.isDraining) throw closedError('lock', key)
 
     const stop = new AbortController()
-    const candidate: Candidate = { key, ttl, stop, signal: null }
+    const candidate: Candidate = { key, ttl, stop, signal: null, isWaiting: false, lock: null }
     if (signal !== undefined) listenForAbort(signal, candidate, () => stop.abort(getAbortReason(signal)))
     this.#candidates.add(candidate)
 
@@ -81,6 +87,26 @@ export class Campaigns {
       stopListeningForAbort(candidate)
       this.#candidates.delete(candidate)
     }
+  }
+
+  /** Lists an election even between two calls of `run()`, until the returned function is called. */
+  standBy(key: string): () => void {
+    const standby = { key }
+    this.#standbys.add(standby)
+    return () => this.#standbys.delete(standby)
+  }
+
+  listElections(): ElectionStats[] {
+    const elections = new Map<string, ElectionStats>()
+    for (const { key } of [...this.#standbys, ...this.#candidates])
+      elections.set(key, { key, isLeader: false, waiting: 0 })
+
+    for (const { key, lock, isWaiting } of this.#candidates) {
+      const election = elections.get(key) as ElectionStats
+      election.isLeader ||= lock?.isHeld === true
+      election.waiting += Number(isWaiting)
+    }
+    return [...elections.values()]
   }
 
   /** Ends all campaigns for good, and asks the leaders to stop. */
@@ -101,6 +127,8 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
     let isElected = false
     const term = (lock: Lock) => {
       isElected = true
+      candidate.isWaiting = false
+      candidate.lock = lock
       return serveTerm(lock, fn, stop, clock)
     }
 
@@ -111,9 +139,11 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
       const options = { wait: isFirstAttempt ? 0 : Infinity, maxHold: Infinity, signal: stop }
       const request = parseRequest(settings, method, key, ttl, options, TERM_OPTIONS)
 
+      candidate.isWaiting = true
       const hasResigned = await runWithLock(context, { ...request, isLeadership: true }, term)
       if (hasResigned) return
     } catch (error) {
+      candidate.isWaiting = false
       if (isElected) throw error
       if (stop.aborted) return
       if (!(error instanceof QuorumUnavailableError || isContention(error))) throw error

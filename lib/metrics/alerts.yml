@@ -41,6 +41,12 @@ groups:
       - alert: LockOtherNodes # processes that use other servers may hold the same lock
         expr: max by (job, redlock) (quorlock_other_nodes) > 0
         for: 30m
+      - alert: LockNoLeader # all candidates stand by, or none is left of those that there were in the last day
+        expr: >
+          max by (job, redlock, election) (quorlock_leader) == 0
+          or 0 * max by (job, redlock, election) (max_over_time(quorlock_leader[1d]))
+            unless max by (job, redlock, election) (quorlock_leader)
+        for: 2m
       - alert: LockContention # calls fail because others hold the lock for too long
         expr: >
           sum by (job, redlock) (rate(quorlock_acquire_seconds_count{outcome="contended"}[5m]))

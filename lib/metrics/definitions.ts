@@ -31,11 +31,13 @@ export interface SampledMetric extends MetricDefinition<'Counter' | 'UpDownCount
    * How prom-client combines the values of several processes. The default is `max` for a gauge, and otherwise `sum`.
    */
   readonly aggregator?: 'min' | 'max' | 'sum'
+  /** Whether a series that ends gets a last value of 0 in OpenTelemetry, whose SDK repeats that value for ever. */
+  readonly endsAtZero?: boolean
   /** Returns the current value of each time series. */
   readonly sample: (stats: Stats) => Sample[]
 }
 
-type Sample = [labels: Labels, value: number]
+export type Sample = [labels: Labels, value: number]
 
 export const MS_PER_SECOND = 1000
 
@@ -99,8 +101,20 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
     name: 'quorlock_calls_waiting',
     kind: 'UpDownCounter',
     unit: '{call}',
-    help: 'Calls that are currently waiting for a lock',
-    sample: ({ waiting }) => [[{}, waiting]],
+    help: 'Calls that are currently waiting for a lock, except for the candidates of elections',
+    sample: ({ waiting, elections = [] }) => {
+      const candidates = elections.reduce((sum, election) => sum + election.waiting, 0)
+      // The engine only counts a call once it has been sent.
+      return [[{}, Math.max(0, waiting - candidates)]]
+    },
+  },
+  {
+    name: 'quorlock_leader',
+    kind: 'Gauge',
+    help: '1 while this instance leads the election, and 0 while it stands by',
+    labels: ['election'],
+    endsAtZero: true,
+    sample: ({ elections = [] }) => elections.map(({ key, isLeader }) => [{ election: key }, Number(isLeader)]),
   },
   {
     name: 'quorlock_degraded',

@@ -4,7 +4,15 @@
 import type * as otel from '@opentelemetry/api'
 import { invalidArgType } from '../errors/arguments'
 import type { AcquireMessage } from '../events/types'
-import { BUCKETS_SECONDS, type Labels, RECORDED_METRICS, type RecordedMetric, SAMPLED_METRICS } from './definitions'
+import {
+  BUCKETS_SECONDS,
+  type Labels,
+  RECORDED_METRICS,
+  type RecordedMetric,
+  SAMPLED_METRICS,
+  type Sample,
+  type SampledMetric,
+} from './definitions'
 import {
   assertNotObserved,
   ChannelObserver,
@@ -140,9 +148,10 @@ function traceWait(tracer: Tracer, labels: Labels, message: AcquireMessage): voi
  * each collection calls `stats()` only once.
  */
 function startSampling(meter: Meter, { redlock, name }: CommonOptions): () => void {
-  const metrics = SAMPLED_METRICS.map(({ name, kind, unit, help, sample }) => {
+  const metrics = SAMPLED_METRICS.map(({ name, kind, unit, help, sample, endsAtZero }) => {
     const options: otel.MetricOptions = unit === undefined ? { description: help } : { unit, description: help }
-    return { instrument: meter[`createObservable${kind}`](name, options), sample }
+    const instrument = meter[`createObservable${kind}`](name, options)
+    return { instrument, sample: endsAtZero ? withFinalZeros(sample) : sample }
   })
   const instruments = metrics.map(({ instrument }) => instrument)
 
@@ -155,4 +164,18 @@ function startSampling(meter: Meter, { redlock, name }: CommonOptions): () => vo
 
   meter.addBatchObservableCallback(collect, instruments)
   return () => meter.removeBatchObservableCallback(collect, instruments)
+}
+
+/** Adds a 0 for each series that the previous sample had, and this one lacks. */
+function withFinalZeros(sample: SampledMetric['sample']): SampledMetric['sample'] {
+  const identify = ([labels]: Sample) => JSON.stringify(labels)
+  let previous: Sample[] = []
+
+  return (stats) => {
+    const current = sample(stats)
+    const present = new Set(current.map(identify))
+    const ended = previous.filter((series) => !present.has(identify(series)))
+    previous = current
+    return [...current, ...ended.map(([labels]): Sample => [labels, 0])]
+  }
 }

@@ -2,25 +2,28 @@
 // the start and the end of each term into calls of the provider's hooks.
 
 import { once } from 'node:events'
+import { BaseLockProvider } from '../calls/base-lock-provider'
 import { isCausedByAbort, sleepUnlessAborted } from '../calls/leader-election'
-import { RedlockClosedError } from '../errors/classes'
-import { callListener } from '../events/emitter'
+import { LockLostError, RedlockClosedError } from '../errors/classes'
 import { LockHandle } from '../lock/handle'
 import type { Redlock } from '../redlock'
 import { systemClock, withTimeout } from '../runtime/clock'
+import { unwrapProxy } from '../runtime/control'
+import { CAMPAIGNS } from '../runtime/symbols'
 import { getErrorMessage } from '../runtime/warnings'
 import type { Lock } from '../types'
 import type { Election } from './declarations'
 import type { LeadershipHooks } from './decorator-types'
 import { type ProvidedRedlock, resolveTtl } from './discovery'
-import type { WriteLog } from './logger'
+import type { InstanceLog } from './logger'
+import { TermLog } from './term-log'
 
 /** What a candidate needs from the registration of its Redlock. */
 export interface CandidateContext {
   redlock: ProvidedRedlock & Pick<Redlock, 'runAsLeader'>
   /** How long the hooks may go on after the end of their term. It is the module's `shutdownTimeout`. */
   stopTimeoutMs: number
-  warn: WriteLog
+  log: InstanceLog
 }
 
 /**
@@ -35,6 +38,7 @@ export class Candidate {
   readonly #hooks: LeadershipHooks
   readonly #election: Election
   readonly #context: CandidateContext
+  readonly #log: TermLog
 
   #campaign: Promise<void> | undefined
   /** Ends the campaign for good. */
@@ -50,11 +54,17 @@ export class Candidate {
     this.#hooks = hooks
     this.#election = election
     this.#context = context
+    this.#log = new TermLog(election, context.log, systemClock)
   }
 
   /** Campaigns until `stop()` is called or the Redlock is closed. A second call does nothing. */
   start(): void {
-    this.#campaign ??= this.#runCampaign()
+    if (this.#campaign !== undefined) return
+
+    // The metrics must also show the candidate while it pauses after a failure. A test's mock has none.
+    const instance = unwrapProxy(this.#context.redlock)
+    const leave = instance instanceof BaseLockProvider ? instance[CAMPAIGNS]?.standBy(this.#election.key) : undefined
+    this.#campaign = this.#runCampaign().finally(leave)
   }
 
   /** Ends the campaign, and resolves when the provider has stopped acting as the leader or its time is up. */
@@ -80,7 +90,8 @@ export class Candidate {
         await redlock.runAsLeader(key, resolveTtl(this.#election, redlock), lead, { signal: this.#resign.signal })
       } catch (error) {
         if (error instanceof RedlockClosedError && error.key === key) return
-        this.#fail(error)
+        this.#resign.abort()
+        this.#log.onFailedCampaign(error)
       }
 
       // A hook has failed or has released the lock. The pause gives another process the chance to take over.
@@ -91,11 +102,13 @@ export class Candidate {
 
   async #serveTerm(lock: Lock): Promise<void> {
     if (lock.signal.aborted) return
+    this.#log.onBegin()
 
     // Resigning aborts the lock's signal too, except in a test whose mock of `runAsLeader` ignores that option.
     const termEnded = once(lock.signal, 'abort', { signal: this.#resign.signal }).catch(() => {})
     const acquiredHook = this.#callHook(lock, () => this.#hooks.onLeadershipAcquired(lock))
     await termEnded
+    this.#log.onEnd(this.#explainEnd(lock))
 
     // The first hook may still be running, and may even be a loop that only this one ends.
     const lostHook = this.#callHook(lock, () => this.#hooks.onLeadershipLost?.())
@@ -105,7 +118,7 @@ export class Candidate {
       await withTimeout(this.#context.stopTimeoutMs, this.#runningHooks, 'did not stop')
     } catch (error) {
       this.#resign.abort()
-      this.#warn(`${getErrorMessage(error)} of the end of its term. Its lock is no longer renewed`)
+      this.#log.onOverrun(`${getErrorMessage(error)} of the end of its term. Its lock is no longer renewed`)
       LockHandle.findLease(lock)?.detach(this.#runningHooks)
     }
   }
@@ -115,17 +128,17 @@ export class Candidate {
     try {
       await hook()
     } catch (error) {
-      if (!isCausedByAbort(error, lock)) this.#fail(error)
+      if (isCausedByAbort(error, lock)) return
+
+      this.#log.onFailure(error)
+      this.#resign.abort()
     }
   }
 
-  #fail(error: unknown): void {
-    this.#resign.abort()
-    this.#warn(`failed, and is not the leader now: ${getErrorMessage(error)}`)
-  }
+  #explainEnd({ signal }: Lock): string {
+    if (signal.reason instanceof LockLostError) return 'it has lost the lock'
 
-  #warn(problem: string): void {
-    const { decorator, where } = this.#election
-    callListener('logger', () => this.#context.warn(`${decorator} on ${where} ${problem}`))
+    const isShutdown = this.#stop.signal.aborted || signal.reason instanceof RedlockClosedError
+    return isShutdown ? 'the application is shutting down' : 'it has stepped down'
   }
 }

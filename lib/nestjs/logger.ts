@@ -15,10 +15,10 @@ import { PARTS } from '../runtime/symbols'
 import { DEFAULT_NAME } from './tokens'
 
 /**
- * Writes one line, and returns whatever the user's logger returns. Listeners pass that result on, so that the emitter
- * can report an asynchronous logger whose promise rejects.
+ * Writes one line, with the stack trace below it if there is one, and returns whatever the user's logger returns.
+ * Listeners pass that result on, so that the emitter can report an asynchronous logger whose promise rejects.
  */
-export type WriteLog = (message: string) => unknown
+export type WriteLog = (message: string, stack?: string) => unknown
 
 /** The log of one Redlock instance. */
 export interface InstanceLog {
@@ -33,7 +33,10 @@ export interface InstanceLog {
 export function createLog(name: string, logger: LoggerService | false = Logger): InstanceLog {
   const context = name === DEFAULT_NAME ? 'Redlock' : `Redlock:${name}`
   const createWriter = (level: keyof InstanceLog): WriteLog => {
-    return (message) => (logger ? logger[level](escapeControlChars(message), context) : undefined)
+    return (message, stack) => {
+      const lines = [message, ...(stack?.split('\n').map((line) => `  ${line}`) ?? [])]
+      return logger ? logger[level](lines.map(escapeControlChars).join('\n'), context) : undefined
+    }
   }
 
   return { log: createWriter('log'), warn: createWriter('warn') }

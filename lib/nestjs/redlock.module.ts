@@ -286,7 +286,7 @@ class Lifecycle implements OnModuleInit, OnApplicationBootstrap, OuterHookListen
   onApplicationBootstrap(): void {
     sharedState.runningApplications.add(this.#containerRef)
 
-    const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, warn: this.#log.warn }
+    const context = { redlock: this.#redlock, stopTimeoutMs: this.#shutdownTimeoutMs, log: this.#log }
     this.#candidates = createCandidates(this.#container, this.#name, context)
   }
 

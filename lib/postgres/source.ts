@@ -31,6 +31,7 @@ import {
   type Settings,
 } from '../options/options'
 import { now, sleep } from '../runtime/clock'
+import { getErrorMessage } from '../runtime/warnings'
 import type * as api from '../types'
 import { type AttemptsById, CallAttempts } from './attempts'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
@@ -284,7 +285,7 @@ function unavailableError(key: api.LockKey, attempts: number, cause: CodedError)
     node: NODE_NAME,
     vote: 'faulted',
     code: getVoteCode(cause),
-    message: redactErrorMessage(cause, String(cause.message)),
+    message: redactErrorMessage(cause, getErrorMessage(cause)),
   })
   const votes = [vote]
 

@@ -2,6 +2,7 @@
 // code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
 // `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
 
+import { isNativeError } from 'node:util/types'
 import { getControl } from './control'
 
 const WARNING_TYPE = 'QuorlockWarning'
@@ -11,9 +12,7 @@ const WARNING_TYPE = 'QuorlockWarning'
  * @param error its stack becomes the `detail` of the warning
  */
 export function warn(code: string, message: string, error?: unknown): void {
-  const stack = (error as { stack?: unknown } | null | undefined)?.stack // anything can be thrown
-  const detail = stack === undefined ? undefined : String(stack)
-  process.emitWarning(message, { type: WARNING_TYPE, code: `QUORLOCK_${code}`, detail })
+  process.emitWarning(message, { type: WARNING_TYPE, code: `QUORLOCK_${code}`, detail: getErrorStack(error) })
 }
 
 /** Reports a bug in this package, whose error must not reach the user's code. */
@@ -49,8 +48,20 @@ const LOCK_ERROR = Symbol.for('quorlock.LockError')
 export function getErrorMessage(error: unknown): string {
   try {
     if (error instanceof Error && LOCK_ERROR in error && 'detail' in error) return String(error.detail)
+    // Node.js gives this error no message, for example if no address of a host accepts the connection.
+    if (isAggregateError(error) && error.message === '') return error.errors.map(getErrorMessage).join('; ')
     return String(error instanceof Error ? error.message : error)
   } catch {
     return 'a value that cannot be converted to a string'
   }
+}
+
+export function getErrorStack(error: unknown): string | undefined {
+  const stack = (error as { stack?: unknown } | null | undefined)?.stack // anything can be thrown
+  return stack === undefined ? undefined : String(stack)
+}
+
+/** `instanceof` would fail for an error of Node.js in a vm context. */
+function isAggregateError(error: unknown): error is AggregateError {
+  return isNativeError(error) && error.name === 'AggregateError'
 }

@@ -180,6 +180,21 @@ export interface Stats {
    * other lock is held.
    */
   oldestHeldFor?: number
+
+  /** The leader elections in which this instance takes part. It is absent if there are none. */
+  elections?: ElectionStats[]
+}
+
+/** The part that an instance has in one leader election. */
+export interface ElectionStats {
+  /** The key of the election. */
+  key: string
+
+  /** Whether this instance is the leader right now. */
+  isLeader: boolean
+
+  /** How many of the calls in {@link Stats.waiting} are candidates of this election. */
+  waiting: number
 }
 
 /** The state of one node, as this instance sees it. */

@@ -111,6 +111,18 @@ test('the OpenTelemetry gauges and counters reflect the current stats() at each 
   assert.deepEqual(await points('quorlock_locks_held'), [[at, 0]])
 })
 
+test('the OpenTelemetry gauge of an election does not stay at 1 when the leader has left', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const { meter, points } = makeMeter(t)
+  observe(t, { redlock, meter })
+
+  await redlock.runAsLeader('lock:relay', 30_000, async () => {
+    assert.deepEqual(await points('quorlock_leader'), [[{ redlock: 'default', election: 'lock:relay' }, 1]])
+  })
+  const leaders = (await points('quorlock_leader')).filter(([, value]) => value === 1)
+  assert.deepEqual(leaders, [])
+})
+
 test('OpenTelemetry and prom-client export the same metric names and labels to Prometheus', async (t) => {
   const redlock = await connectRedlock(t, 'memory')
   const { meter, collect } = makeMeter(t)

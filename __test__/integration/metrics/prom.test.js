@@ -2,6 +2,7 @@
 // Cases from other projects: prometheus/client_js#63, prometheus/client_js#381
 
 const assert = require('node:assert/strict')
+const { once } = require('node:events')
 const fs = require('node:fs')
 const path = require('node:path')
 const { describe, test } = require('node:test')
@@ -87,6 +88,42 @@ describe('observeWithProm', () => {
     assert.deepEqual(await gauges(), [0, 0])
     assert.equal(await readMetric('hold_seconds_count', { outcome: 'released' }), 2)
     assert.ok((await readMetric('hold_seconds_sum', { outcome: 'released' })) > 0)
+  })
+
+  test('the Prometheus metrics show who leads an election, and do not count a standby as a waiting call', async (t) => {
+    const election = uniqueKey()
+    const campaign = async () => {
+      const redlock = await connectRedlock(t, cluster.urls)
+      const { readMetric } = observe(t, { redlock })
+      const stop = new AbortController()
+      const lead = ({ signal }) => once(signal, 'abort')
+      const ended = redlock.runAsLeader(election, 20_000, lead, { signal: stop.signal })
+      const resign = () => {
+        stop.abort()
+        return ended
+      }
+      return { redlock, readMetric, resign, readLeader: () => readMetric('leader', { election }) }
+    }
+
+    const first = await campaign()
+    await waitFor(async () => (await first.readLeader()) === 1)
+    const second = await campaign()
+    await waitFor(() => second.redlock.stats().timedOut === 1 && second.redlock.stats().waiting === 1)
+    assert.deepEqual([await second.readLeader(), await second.readMetric('calls_waiting')], [0, 0])
+
+    const key = uniqueKey()
+    const lock = await first.redlock.acquire(key, 20_000)
+    const call = second.redlock.withLock(key, 20_000, () => {}, { wait: 20_000 })
+    await waitFor(() => second.redlock.stats().waiting === 2)
+    assert.equal(await second.readMetric('calls_waiting'), 1)
+    await Promise.all([lock.release(), call])
+
+    await first.resign()
+    await waitFor(async () => (await second.readLeader()) === 1)
+    assert.equal(await first.readLeader(), undefined)
+    const count = (outcome) => second.readMetric('acquire_seconds_count', { outcome })
+    assert.deepEqual([await count('acquired'), await count('contended')], [1, 0])
+    await second.resign()
   })
 
   test('the Prometheus metrics count extensions, and count lost locks by reason', async (t) => {

@@ -116,6 +116,59 @@ test('when onLeadershipAcquired throws, the error is logged, onLeadershipLost ru
   assert.match(logger.lines.join('\n'), /@LeaderElection\(\) on Relay failed, .*: no broker/)
 })
 
+test('a failed hook is logged with its stack, and with the reasons of an AggregateError that has no message', async (t) => {
+  @Injectable()
+  class Failing extends Relay {
+    override onLeadershipAcquired() {
+      throw new AggregateError([new Error('IPv6 refused'), new Error('IPv4 refused')])
+    }
+  }
+
+  const logger = new Recorder()
+  await startApp(t, Failing, memory(), logger)
+  await waitFor(() => logger.problems.length > 0)
+  assert.match(logger.problems[0], /now: IPv6 refused; IPv4 refused\n.*AggregateError.*\n +at .*onLeadershipAcquired/)
+})
+
+test('a candidate that pauses after a failure still reports its election, until it shuts down', async (t) => {
+  @Injectable()
+  class Failing extends Relay {
+    override onLeadershipAcquired() {
+      throw new Error('no broker')
+    }
+  }
+
+  const app = await startApp(t, Failing)
+  const redlock = app.get(RedlockService)
+  await waitFor(() => redlock.stats().released > 0 && redlock.stats().held + redlock.stats().waiting === 0)
+  assert.deepEqual(redlock.stats().elections, [{ key: 'lock:relay', isLeader: false, waiting: 0 }])
+
+  await app.close()
+  assert.equal(redlock.stats().elections, undefined)
+})
+
+test('the log has one line for the beginning of a term and one for its end, and none for a standby', async (t) => {
+  const nodes = memory()
+  const [firstLog, secondLog] = [new Recorder(), new Recorder()]
+  const readTerms = ({ lines }: Recorder) => lines.filter((line) => line.includes('@LeaderElection'))
+  const began = 'log [Redlock] @LeaderElection() on Relay is now the leader of "lock:relay"'
+  const ended = 'log [Redlock] @LeaderElection() on Relay is no longer the leader of "lock:relay"'
+
+  const first = await startApp(t, Relay, nodes, firstLog)
+  await waitFor(() => first.get(Relay).lock)
+  const second = await startApp(t, Relay, nodes, secondLog)
+  await waitFor(() => second.get(RedlockService).stats().waiting === 1)
+  assert.deepEqual([readTerms(firstLog), readTerms(secondLog)], [[began], []])
+
+  await first.close()
+  assert.deepEqual(readTerms(firstLog), [began, `${ended}: the application is shutting down`])
+
+  await waitFor(() => second.get(Relay).lock)
+  await second.get(Relay).lock?.release()
+  await waitFor(() => second.get(Relay).calls.includes('lost'))
+  assert.deepEqual(readTerms(secondLog).slice(0, 2), [began, `${ended}: it has stepped down`])
+})
+
 test("when onLeadershipAcquired fails, the lock's signal aborts and another application becomes leader", async (t) => {
   const failure = createDeferred()
   @Injectable()
@@ -143,7 +196,7 @@ test("when onLeadershipAcquired fails, the lock's signal aborts and another appl
   assert.doesNotMatch(logger.lines.join('\n'), /did not stop/)
 })
 
-test('a leader that does nothing keeps its term, silently, and an application without the provider never leads', async (t) => {
+test('a leader that does nothing keeps its term without a warning, and an application without the provider never leads', async (t) => {
   const nodes = memory()
   const logger = new Recorder()
   const api = await start(t, { imports: [RedlockModule.forRoot({ nodes, logger })] })
@@ -158,7 +211,7 @@ test('a leader that does nothing keeps its term, silently, and an application wi
   assert.equal(api.get(RedlockService).stats().waiting, 0)
 })
 
-test('leaders that release the lock instead of working neither spin nor log, and let a worker take over', async (t) => {
+test('leaders that release the lock instead of working neither spin nor warn, and let a worker take over', async (t) => {
   @Injectable()
   class Idle extends Relay {
     override onLeadershipAcquired(lock: Lock) {
@@ -203,7 +256,7 @@ test('if a failed leader hangs in onLeadershipLost, its key stays taken after sh
   const app = await start(t, { imports, providers: [Hanging] })
   const relay = app.get(Hanging)
   await waitFor(() => relay.lock?.isHeld === false)
-  assert.match(logger.lines.join('\n'), /no broker\n.*on Relay did not stop within 50 ms/)
+  assert.match(logger.lines.join('\n'), /no broker\n.*on Relay did not stop within 50 ms/s)
 
   assert.equal(await app.get(RedlockService).isLocked('lock:relay'), true)
 

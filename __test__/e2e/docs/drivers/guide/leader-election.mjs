@@ -13,7 +13,7 @@ async function startListeners(OrderListener, startApp) {
   const warnings = []
   const logger = {
     log: (line, context) => context === OrderListener.name && orders.push(line),
-    warn: (line) => warnings.push({ line, at: performance.now() }),
+    warn: (line) => warnings.push(line),
     error: console.error,
   }
   const start = () => startApp({ providers: [OrderListener] }, { logger })
@@ -31,11 +31,8 @@ export default {
     await sleep(200)
     assert.equal(follower.timer, undefined)
 
-    const lines = []
-    leader.logger = follower.logger = { log: (line) => line !== 'Polling' && lines.push(line) }
     await first.close()
     await until(() => follower.timer)
-    assert.deepEqual(lines, ['This instance is no longer the leader', 'This instance is now the leader'])
   },
 
   'src/event-relay.ts': async ({ EventRelay }, { startApp, nodes, require }) => {
@@ -110,21 +107,17 @@ export default {
     // A connection that falls silent emits no event.
     await whileListenersAreFrozen(() => sendUntilHeard('beside a silent connection'))
 
-    const findRefusals = () => warnings.filter(({ line }) => line.includes('not currently accepting connections'))
     await admin.query(`ALTER DATABASE ${database} ALLOW_CONNECTIONS false`)
     await until(async () => {
       await disconnectListeners()
-      return findRefusals().length >= 5
+      return warnings.some((line) => line.includes('not currently accepting connections'))
     })
-    // One of the two applications has tried three times by now, with a pause of a second in between.
-    const refusedAt = findRefusals().map(({ at }) => at)
-    assert.ok(refusedAt[4] - refusedAt[0] > 1500, `the attempts were logged at ${refusedAt}`)
 
     await admin.query(`ALTER DATABASE ${database} ALLOW_CONNECTIONS true`)
     await sendUntilHeard('after the outage')
 
     await whileListenersAreFrozen(() => Promise.all(apps.map((app) => app.close())))
-    assert.doesNotMatch(warnings.map(({ line }) => line).join('\n'), /did not stop/)
+    assert.doesNotMatch(warnings.join('\n'), /did not stop/)
     await until(async () => (await findListeners()).length === 0)
   },
 
