@@ -3,14 +3,16 @@
 // and starts and stops them in the hooks of outer-hooks.module.ts.
 
 import type { ModulesContainer } from '@nestjs/core'
+import type { InstanceWrapper } from '@nestjs/core/injector/instance-wrapper'
 import { invalidArgType } from '../errors/arguments'
+import { formatKeys } from '../errors/messages'
 import { MIN_TTL_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateKey } from '../options/keys'
 import { MAX_TTL_MS } from '../options/options'
 import { Candidate, type CandidateContext } from './candidate'
 import type { Election } from './declarations'
 import type { AnyArgs, Composable, LeadershipHooks } from './decorator-types'
-import { declare, getDeclarations, listProviders, type ProvidedRedlock } from './discovery'
+import { declare, getDeclarations, getPrototype, listProviders, type ProvidedRedlock } from './discovery'
 import { DEFAULT_NAME, validateInstanceName } from './tokens'
 import { isLockingEnabled } from './with-lock.decorator'
 
@@ -47,8 +49,9 @@ export interface LeaderElectionOptions {
  * return until it is stopped, check the signal between those two steps too.
  *
  * If a hook fails, the module logs the error, ends the term, and campaigns again a second later. The application does
- * not start if the provider is not a singleton, or lacks `onLeadershipAcquired`. While {@link WithLock.enabled} is
- * false, or without {@link RedlockModule}, there is no election, and the hooks are not called.
+ * not start if the provider is not a singleton, lacks `onLeadershipAcquired`, or has the same key and Redlock as
+ * another. While {@link WithLock.enabled} is false, or without {@link RedlockModule}, there is no election, and the
+ * hooks are not called.
  *
  * @param key The lock that the leader holds.
  * @throws {TypeError | RangeError} When the class is declared, if the key or an option is invalid.
@@ -124,6 +127,7 @@ function canElect(redlock: ProvidedRedlock): redlock is CandidateContext['redloc
 /** Returns the providers that campaign with the Redlock of this name, and throws if one of them is not fit to. */
 function findCandidates(container: ModulesContainer, name: string): Map<LeadershipHooks, Election> {
   const candidates = new Map<LeadershipHooks, Election>()
+  const providersByKey = new Map<string, InstanceWrapper>()
 
   for (const provider of listProviders(container)) {
     const election = findElection(provider.instance)
@@ -138,9 +142,36 @@ function findCandidates(container: ModulesContainer, name: string): Map<Leadersh
     if (typeof hooks.onLeadershipAcquired !== 'function') {
       throw new TypeError(`${DECORATOR} on ${where}: it needs the method onLeadershipAcquired(lock)`)
     }
+
+    // An alias provides the same object again, although a tracing tool may have wrapped it.
+    if (provider.isAlias || candidates.has(hooks)) continue
+
+    // Every process would have the same one wait first, so the other would never lead anywhere.
+    const rival = providersByKey.get(election.key)
+    if (rival !== undefined) {
+      if (mayPassOn(provider, rival) || mayPassOn(rival, provider)) continue
+
+      const both = `${describeProvider(rival)} and ${describeProvider(provider)}`
+      const hint = 'Give each leader its own key, and provide its class only once'
+      throw new Error(`${DECORATOR} on ${where}: the key ${formatKeys(election.key)} is used by ${both}. ${hint}`)
+    }
+
+    providersByKey.set(election.key, provider)
     candidates.set(hooks, election)
   }
   return candidates
+}
+
+/** Whether a factory seems to return the object that it has injected, in the wrapper of a tracing tool. */
+function mayPassOn(factory: InstanceWrapper, original: InstanceWrapper): boolean {
+  return factory.inject?.includes(original.token) === true && getPrototype(factory) === getPrototype(original)
+}
+
+/** For example `Relay in AppModule`. One class may be provided by two modules, or under two tokens. */
+function describeProvider(provider: InstanceWrapper): string {
+  const { token, host } = provider
+  const alias = typeof token === 'function' ? '' : ` (as ${String(token)})`
+  return `${getPrototype(provider)?.constructor.name}${alias} in ${host?.name}`
 }
 
 /**

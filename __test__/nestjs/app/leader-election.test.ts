@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
-import { Global, Injectable, Module, type Provider, Scope } from '@nestjs/common'
+import { Global, Injectable, Module, type Provider, Scope, type Type } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { Test } from '@nestjs/testing'
 import type { Lock } from 'quorlock'
@@ -402,4 +402,46 @@ test('an application refuses to start if a @LeaderElection provider is request-s
   await assert.rejects(startApp(t, Deaf), /needs the method onLeadershipAcquired/)
   const imports = [RedlockModule.forRoot({ nodes: memory(), name: 'other' })]
   await assert.rejects(start(t, { imports, providers: [Relay] }), /@LeaderElection\(\) on Relay: found no Redlock/)
+})
+
+test('an application refuses to start if two providers campaign for one key, and names both', async (t) => {
+  @Injectable()
+  @LeaderElection('lock:relay')
+  class Poller {
+    onLeadershipAcquired() {}
+  }
+  class Mail extends Relay {}
+  class Sms extends Relay {}
+  @Module({ providers: [Relay] })
+  class Billing {}
+
+  const startWith = (providers: Provider[], imports: Type[] = []) =>
+    start(t, { imports: [RedlockModule.forRoot({ nodes: memory(), logger: false }), ...imports], providers })
+  const clash = (first: string, second: string) =>
+    new RegExp(`the key "lock:relay" is used by ${first} and ${second}\\. Give each leader its own key`)
+
+  await assert.rejects(startWith([Relay, Poller]), clash('Relay in \\w+', 'Poller in \\w+'))
+  await assert.rejects(startWith([Mail, Sms]), clash('Mail in \\w+', 'Sms in \\w+'))
+  await assert.rejects(startWith([Relay], [Billing]), clash('Relay in \\w+', 'Relay in Billing'))
+  const second = { provide: 'second', useClass: Relay }
+  await assert.rejects(startWith([Relay, second]), clash('Relay in \\w+', 'Relay \\(as second\\) in \\w+'))
+})
+
+test('an alias of a leader is no second candidate, and neither is the same key on another named instance', async (t) => {
+  @Injectable()
+  @LeaderElection('lock:relay', { redlockName: 'jobs' })
+  class JobsRelay extends Relay {}
+
+  const imports = [
+    RedlockModule.forRoot({ nodes: memory(), logger: false }),
+    RedlockModule.forRoot({ nodes: memory(), logger: false, name: 'jobs' }),
+  ]
+  const aliases = [
+    { provide: 'alias', useExisting: Relay },
+    { provide: 'passed on', useFactory: (relay: Relay) => relay, inject: [Relay] },
+  ]
+  const app = await start(t, { imports, providers: [...aliases, Relay, JobsRelay] })
+
+  await waitFor(() => app.get(Relay).lock && app.get(JobsRelay).lock)
+  assert.deepEqual([app.get(Relay).calls, app.get(RedlockService).stats().waiting], [['acquired'], 0])
 })
