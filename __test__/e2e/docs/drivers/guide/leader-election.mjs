@@ -1,23 +1,24 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { PATIENT } from '../../../../helpers/timeouts.js'
 
-/** The test of the samples ends a driver that waits for too long. */
+/** It gives up before the test of the samples kills the driver, which would leave frozen processes behind. */
 async function until(condition) {
-  while (!(await condition())) await sleep(10)
+  const deadline = AbortSignal.timeout(45_000)
+  while (!(await condition())) await sleep(10, null, { signal: deadline })
 }
 
-/** Starts two applications with the sample's listener, and records the orders and warnings that they log. */
-async function startListeners(OrderListener, startApp) {
-  const orders = []
-  const warnings = []
-  const logger = {
-    log: (line, context) => context === OrderListener.name && orders.push(line),
-    warn: (line) => warnings.push(line),
-    error: console.error,
+/** Lets the sample's listener publish slowly, and fail for the event `rejected`. */
+function observeListeners(OrderListener, startApp) {
+  const [begun, published, warnings] = [[], [], []]
+  OrderListener.prototype.publish = async (payload) => {
+    begun.push(payload)
+    await sleep(50)
+    if (payload === 'rejected') throw new Error('the broker has rejected it')
+    published.push(payload)
   }
-  const start = () => startApp({ providers: [OrderListener] }, { logger })
-  return { apps: [await start(), await start()], orders, warnings }
+
+  const logger = { log() {}, warn: (line) => warnings.push(line), error: console.error }
+  return { start: () => startApp({ providers: [OrderListener] }, { logger }), begun, published, warnings }
 }
 
 export default {
@@ -35,7 +36,7 @@ export default {
     await until(() => follower.timer)
   },
 
-  'src/event-relay.ts': async ({ EventRelay }, { startApp, nodes, require }) => {
+  'src/event-relay.ts': async ({ EventRelay }, { startApp }) => {
     const steps = []
     EventRelay.prototype.publishPendingEvents = async () => {
       steps.push('began')
@@ -43,8 +44,7 @@ export default {
       steps.push('ended')
     }
 
-    const jobs = require('quorlock/nestjs').RedlockModule.forRoot({ name: 'jobs', nodes: nodes[1], ...PATIENT })
-    const app = await startApp({ imports: [jobs], providers: [EventRelay] })
+    const app = await startApp({ providers: [EventRelay] })
     await until(() => steps.length > 0)
     await app.close()
     assert.equal(steps.at(-1), 'ended')
@@ -89,17 +89,41 @@ export default {
     const whileListenersAreFrozen = async (action) => {
       const pids = await findListeners()
       for (const pid of pids) process.kill(pid, 'SIGSTOP')
-      await action()
-      for (const pid of pids) process.kill(pid, 'SIGCONT')
+      try {
+        await action()
+      } finally {
+        for (const pid of pids) process.kill(pid, 'SIGCONT')
+      }
     }
 
-    const { apps, orders, warnings } = await startListeners(OrderListener, startApp)
-    const sendUntilHeard = (order) =>
-      until(async () => {
-        await shop.query("SELECT pg_notify('orders', $1)", [order])
-        return orders.includes(order)
-      })
-    await sendUntilHeard('at the start')
+    const { start, begun, published, warnings } = observeListeners(OrderListener, startApp)
+    const insert = "WITH event AS (INSERT INTO order_events (payload) VALUES ($1)) SELECT pg_notify('orders', $1)"
+    const send = (order) => shop.query(insert, [order])
+    const sendUntilHeard = async (order) => {
+      await send(order)
+      await until(() => published.includes(order))
+      // A backend that is frozen in the middle of a commit would stall all others.
+      await until(async () => (await shop.query('SELECT FROM order_events WHERE payload = $1', [order])).rowCount === 0)
+    }
+
+    await send('before the first term')
+    const deployed = await start()
+    await until(() => published.includes('before the first term'))
+
+    const burst = ['a', 'b', 'c', 'd', 'e']
+    for (const order of burst) await send(order)
+    await until(() => begun.includes('a'))
+    await deployed.close()
+    assert.deepEqual(published, begun)
+
+    const apps = [await start(), await start()]
+    await until(() => published.includes('e'))
+    assert.deepEqual(published.slice(1), burst)
+
+    await send('rejected')
+    await sendUntilHeard('behind an event that fails')
+    const { rowCount } = await shop.query("DELETE FROM order_events WHERE payload = 'rejected'")
+    assert.equal(rowCount, 1)
 
     await disconnectListeners()
     await sendUntilHeard('after the server has ended the connection')
