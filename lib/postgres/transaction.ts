@@ -2,7 +2,8 @@
 // source.ts begins it, and lease.ts ends it.
 
 import type { Duplex } from 'node:stream'
-import type { DatabaseError, Pool, PoolClient, QueryResult } from 'pg'
+import type { DatabaseError, Pool, PoolClient, QueryConfig, QueryResult } from 'pg'
+import { MAX_MS } from '../errors/validate'
 import { TIMING } from '../options/options'
 import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
@@ -48,8 +49,8 @@ type SocketWithHandle = Duplex & { _handle?: { fd?: number } | null }
  */
 const KEEP_ALIVE_SQL = 'SET LOCAL idle_in_transaction_session_timeout = 60000'
 
-/** The SQLSTATE of a statement that has exceeded its `lock_timeout`. */
-const LOCK_NOT_AVAILABLE = '55P03'
+/** The SQLSTATEs of a statement that has exceeded its `lock_timeout`, or its `statement_timeout`. */
+const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
 
 function noop(): void {}
 
@@ -172,20 +173,22 @@ export class Transaction {
     if (signal.aborted) this.#destroy()
 
     try {
-      return await this.#query(sql, this.#answerTimeoutMs + timeoutMs)
+      // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
+      const query = { text: sql, query_timeout: MAX_MS }
+      return await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + timeoutMs))
     } catch (error) {
-      if ((error as DatabaseError).code === LOCK_NOT_AVAILABLE) return null
+      if (WAIT_ENDED.has((error as DatabaseError).code)) return null
       throw error
     } finally {
       signal.onabort = null
     }
   }
 
-  async #query(sql: string, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
+  async #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
     // We queue the statements ourselves, because pg has deprecated its own queue.
     const reply = this.#lastQuery.then(() => {
       if (this.#isReleased) throw voteError('CONNECT', 'the connection was ended')
-      return this.#client.query(sql)
+      return this.#client.query(query)
     })
     this.#lastQuery = reply.catch(noop)
 
@@ -212,6 +215,9 @@ export class Transaction {
     // A broken connection keeps its listener, because it may emit further errors while it closes.
     if (isReusable) this.#client.off('error', this.#onError)
     this.#client.release(!isReusable)
+
+    // With `pipeline: true`, pg would let a running statement finish before it closes the connection.
+    if (!isReusable && this.#client.pipeline) this.#client.connection?.stream.destroy()
   }
 }
 
@@ -238,6 +244,9 @@ function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | nu
  * Builds the statements that wait for locks that others share. Every process takes them in the same order, to avoid
  * deadlocks.
  *
+ * Both timeouts replace those of the pool or the role. `lock_timeout` alone would start anew for each lock, and
+ * `statement_timeout` is reset because it may be too short for the rest of the transaction.
+ *
  * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that new shared holders
  * are admitted again. The setting is not available before version 14 or on Windows, so its errors are ignored.
  */
@@ -248,7 +257,9 @@ function buildWaitSql({ ids, timeoutMs }: BlockingWait): string {
   EXCEPTION WHEN OTHERS THEN
   END $$;
   SET LOCAL lock_timeout = ${timeoutMs};
-  SELECT pg_advisory_xact_lock(k) FROM (SELECT k FROM unnest('{${ids}}'::bigint[]) AS k ORDER BY k) AS sorted;`
+  SET LOCAL statement_timeout = ${timeoutMs};
+  SELECT pg_advisory_xact_lock(k) FROM (SELECT k FROM unnest('{${ids}}'::bigint[]) AS k ORDER BY k) AS sorted;
+  SET LOCAL statement_timeout TO DEFAULT;`
 }
 
 function voteError(code: VoteCode, message: string): Error {

@@ -380,9 +380,21 @@ test('a writer gets a Postgres lock exclusively, and is not starved by a steady 
   await withTimeout(60_000, Promise.all(loops))
 })
 
-for (const how of ['times out', 'is aborted']) {
+/** Resolves to the process ids of the sessions that are waiting for an advisory lock, once there are `count` of them. */
+async function waitForWriters(pool, count) {
+  const blocked = "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+  let rows
+  await waitFor(async () => {
+    rows = (await pool.query(blocked)).rows
+    return rows.length === count
+  })
+  return rows.map(({ pid }) => pid)
+}
+
+for (const how of ['times out', 'is aborted', 'is aborted in a pipeline']) {
   test(`new readers can share a Postgres lock again after the waiting writer ${how}`, async (t) => {
-    const [{ provider, pool: ownPool }, { provider: other, pool }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
+    const { provider, pool: ownPool } = openProvider(t, pg.url)
+    const { provider: other, pool } = openProvider(t, pg.url, {}, { pipeline: how.includes('pipeline') })
     await Promise.all([ownPool, pool].map(warmUp))
     const key = uniqueKey()
     const lock = await provider.acquire(key, 60_000, SHARED)
@@ -390,8 +402,7 @@ for (const how of ['times out', 'is aborted']) {
     const isShort = how === 'times out'
     const waiting = other.acquire(key, 5000, { wait: isShort ? 3000 : 600_000, signal: controller.signal })
     const failed = waiting.catch((error) => error)
-    const blocked = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
-    await waitFor(async () => (await pool.query(blocked)).rows[0].n === 1)
+    await waitForWriters(pool, 1)
     assert.equal(await provider.tryAcquire(key, 5000, { shared: true }), null)
     if (!isShort) controller.abort(new Error('enough'))
     const error = await withTimeout(30_000, failed)
@@ -401,6 +412,42 @@ for (const how of ['times out', 'is aborted']) {
     await Promise.all([lock.release(), next.release()])
   })
 }
+
+const SHORT_TIMEOUTS = {
+  "the pool's statement_timeout": [{}, { statement_timeout: 1000 }],
+  "the pool's query_timeout": [{}, { query_timeout: 1000 }],
+  'the overflow of the largest answerTimeout': [{ answerTimeout: 2 ** 31 - 1 }],
+}
+
+for (const [limit, options] of Object.entries(SHORT_TIMEOUTS)) {
+  test(`a writer that waits for readers keeps its place in Postgres despite ${limit}`, async (t) => {
+    const { provider: readers, pool } = openProvider(t, pg.url)
+    const { provider: writers } = openProvider(t, pg.url, ...options)
+    const key = uniqueKey()
+    const reader = await readers.acquire(key, 60_000, SHARED)
+
+    const writing = writers.withLock(key, 20_000, () => 'written', { wait: 60_000 })
+    const session = await waitForWriters(pool, 1)
+    await sleep(1500)
+    assert.equal(await writers.tryAcquire(key, 5000), null)
+    assert.deepEqual(await waitForWriters(pool, 1), session)
+
+    await reader.release()
+    assert.equal(await writing, 'written')
+  })
+}
+
+test('a writer for two Postgres keys finds them busy at the end of its wait, even if one became free just before', async (t) => {
+  const { provider: readers } = openProvider(t, pg.url)
+  const { provider: writers, pool } = openProvider(t, pg.url, { answerTimeout: 3000 })
+  await warmUp(pool)
+
+  // These are in the order of their hashes, in which the writer waits for them.
+  const keys = ['b', 'a']
+  const [first] = await Promise.all(keys.map((key) => readers.acquire(key, 60_000, SHARED)))
+  const refused = assert.rejects(writers.acquire(keys, 5000, { wait: 4000 }), LockContendedError)
+  await Promise.all([refused, sleep(3600).then(() => first.release())])
+})
 
 // The provider sorts the keys before it asks Postgres. The test covers both orders.
 for (const index of [0, 1]) {
