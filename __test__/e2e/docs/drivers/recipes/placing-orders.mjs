@@ -18,6 +18,9 @@ export default {
     const start = async () => (await startApp({ providers })).get(OrdersService)
     const instances = [await start(), await start()]
 
+    for (const key of [undefined, '', 'k'.repeat(256)]) {
+      await assert.rejects(instances[0].place('ann', 'book', key), { status: 400 })
+    }
     await assert.rejects(instances[0].place('ann', 'book', '1'), /the reply was lost/)
 
     const [first, repeated] = await Promise.all(instances.map((orders) => orders.place('bob', 'book', '1')))
