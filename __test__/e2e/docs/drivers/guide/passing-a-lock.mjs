@@ -56,6 +56,14 @@ export default {
     await waitFor(() => late.isCompleted())
     assert.deepEqual(events.slice(3), ['without the ticket'])
 
+    // The default wait is longer than that of waitFor().
+    await queue.pause()
+    const retry = await queue.add('export', { key: 'lock:user:ann', ticket }, { attempts: 10, backoff: 100 })
+    const behind = await requestExport('ann')
+    await queue.resume()
+    await waitFor(async () => (await behind.isCompleted()) && retry.isCompleted())
+    assert.deepEqual(events.slice(4), ['with the ticket', 'without the ticket'])
+
     await worker.close()
   },
 }
