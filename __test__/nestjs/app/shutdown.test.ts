@@ -306,6 +306,30 @@ for (const server of FRAMEWORKS) {
   })
 }
 
+test('work between two locks that Nest does not know of gets the second only if beforeApplicationShutdown awaits it', async (t) => {
+  async function shutDownDuringPayment({ isAwaited }: { isAwaited: boolean }) {
+    const paid = createDeferred()
+    const orders = {
+      beforeApplicationShutdown() {
+        return isAwaited && sleep(100).then(() => Promise.all([paid.resolve(), order]))
+      },
+    }
+    const imports = [RedlockModule.forRoot({ nodes: memory(), logger: false })]
+    const app = await start(t, { imports, providers: [{ provide: 'orders', useValue: orders }] })
+    const redlock = app.get(RedlockService)
+    const order: Promise<string> = paid.promise
+      .then(() => redlock.withLock('lock:seat', 5000, () => 'freed'))
+      .catch((error) => error.code)
+
+    await app.close()
+    paid.resolve()
+    return order
+  }
+
+  assert.equal(await shutDownDuringPayment({ isAwaited: false }), 'ERR_REDLOCK_CLOSED')
+  assert.equal(await shutDownDuringPayment({ isAwaited: true }), 'freed')
+})
+
 test('a request for a free key outlasts an outage during the shutdown', async (t) => {
   const [redis] = (await servers(t, 1)) as [Server]
   const options = { nodes: redis.url, ...PATIENT, shutdownTimeout: 20 }

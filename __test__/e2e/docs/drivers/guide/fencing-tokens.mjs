@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { assertSurvivesRestarts } from '../restart.mjs'
 
 export default {
   'stock.mjs': async ({ changeStock }, { require }) => {
@@ -10,6 +11,9 @@ export default {
     const overtaken = changeStock(1, () => db.query('UPDATE products SET fence = fence + 1').then(() => 0))
     await assert.rejects(overtaken, /A later holder took over/)
     assert.deepEqual((await db.query('SELECT stock FROM products')).rows, [{ stock: 8 }])
+    await db.end()
+
+    await assertSurvivesRestarts({ require }, 'products', sellOne)
   },
 
   'inventory.ts': async ({ InventoryService }, { require, startApp }) => {

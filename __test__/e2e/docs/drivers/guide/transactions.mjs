@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { startMariadb } from '../../../recipes/mariadb.js'
+import { assertSurvivesRestarts } from '../restart.mjs'
 
 /** Starts an application with a database. With `transactional`, it sets up typeorm-transactional, too. */
 async function startShop({ startApp, require }, providers, { transactional = false } = {}) {
@@ -68,6 +69,16 @@ async function assertMariadbNeedsReadCommitted(takeBook, { require }) {
 }
 
 export default {
+  // The sample has ended its pool by now, so this loads a copy without its own purchases.
+  'buy.mjs': async (_sample, tools) => {
+    const file = tools.require.resolve('./buy.mjs')
+    const [definitions] = readFileSync(file, 'utf8').split('const results =')
+    writeFileSync(file.replace(/buy\.mjs$/, 'service.mjs'), `${definitions}\nexport { buy }`)
+
+    const { buy } = await tools.load('./service.mjs')
+    await assertSurvivesRestarts(tools, 'books', () => buy('novel'))
+  },
+
   'books.service.ts': async ({ BooksService }, tools) => {
     const { app, db } = await startShop(tools, [BooksService])
     await assertSoldOnce(db, () => app.get(BooksService).buy('novel'))

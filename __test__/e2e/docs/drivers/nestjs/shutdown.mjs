@@ -5,6 +5,7 @@ import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { mock } from 'node:test'
 import { PATIENT } from '../../../../helpers/timeouts.js'
+import { assertSurvivesRestarts } from '../restart.mjs'
 
 const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
@@ -40,6 +41,20 @@ export default {
   'database.module.ts': async ({ Database, DatabaseModule }, { startApp, require }) => {
     const app = await startApp({ imports: [DatabaseModule] })
     const { pool } = app.get(Database)
+
+    await pool.query('CREATE TABLE seats (id int)')
+    await assertSurvivesRestarts({ require }, 'seats', async () => {
+      const client = await pool.connect()
+      try {
+        await client.query('BEGIN; SELECT FROM seats; COMMIT')
+      } catch (error) {
+        await client.query('ROLLBACK')
+        throw error
+      } finally {
+        client.release()
+      }
+    })
+
     await finishDuringShutdown(
       getRedlock(app, require),
       () => app.close(),
