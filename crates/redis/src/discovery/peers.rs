@@ -39,5 +39,24 @@ pub(super) fn set_discovered_peers(seeds: &[Host], announced: &[Host]) {
 /// Translates an announced host to the address at which this process can reach it, according to `natMap`.
 pub(super) fn map_nat(options: &Options, announced: Host) -> Host {
     let (host, port) = &announced;
-    options.nat_map.get(&format!("{host}:{port}")).cloned().unwrap_or(announced)
+    // Servers announce an IPv6 address without the brackets in which URLs and our errors put it.
+    let spellings = [format!("{host}:{port}"), format!("[{host}]:{port}")];
+    spellings.iter().find_map(|spelling| options.nat_map.get(spelling)).cloned().unwrap_or(announced)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Address;
+
+    #[test]
+    fn an_ipv6_address_in_the_nat_map_matches_with_or_without_brackets() {
+        let gateway: Host = ("gateway".into(), 7001);
+        for spelling in ["[::1]:6379", "::1:6379"] {
+            let mut options = Options::new(Address::Tcp { hosts: Vec::new() });
+            options.nat_map.insert(spelling.into(), gateway.clone());
+            assert_eq!(map_nat(&options, ("::1".into(), 6379)), gateway, "{spelling}");
+            assert_eq!(map_nat(&options, ("::1".into(), 6380)), ("::1".into(), 6380));
+        }
+    }
 }
