@@ -270,7 +270,7 @@ fn sanitize(text: &str) -> &str {
     let text = text.split(" If you want to connect from external").next().unwrap_or_default();
 
     // A location within one of our scripts means nothing to users.
-    let location_start = if text.contains(", on @user_script") { text.rfind(" script: ") } else { None };
+    let location_start = if text.contains(" on @user_script") { text.rfind(" script: ") } else { None };
     &text[..location_start.unwrap_or(text.len())]
 }
 
@@ -337,6 +337,13 @@ mod tests {
             let server_text = line.split(" If you want").next().unwrap();
             let error = convert(line);
             assert_eq!((error.kind, &*error.message), (code, format!("{server_text}{advice}").as_str()));
+        }
+    }
+
+    #[test]
+    fn the_location_within_a_script_is_cut_off_on_redis_and_on_valkey() {
+        for location in ["script: 4c3f, on @user_script:138.", "script: on @user_script:138."] {
+            assert_eq!(sanitize(&format!("ERR ACL failure in script: no {location}")), "ERR ACL failure in script: no");
         }
     }
 
