@@ -14,7 +14,7 @@ use crate::prelude::*;
 pub struct ServerIdentity {
     /// The server's `run_id`, which changes with each restart.
     pub run_id: Option<Arc<str>>,
-    /// The server's `master_replid`, if it has been a replica at some time since its start. It changes with each
+    /// The server's `master_replid`, if it may have been a replica at some time since its start. It changes with each
     /// promotion. After a long time, the server forgets that it was a replica.
     pub promoted_replid: Option<Arc<str>>,
     /// How long the server has been running, in whole seconds.
