@@ -67,6 +67,7 @@ class DistributedLock implements api.DistributedLock {
 
   /** How many calls of `release()` may still come from callers other than the holder. */
   #refusedCount = 0
+  #lastRefusedAt = -Infinity
 
   constructor(provider: Provider, resource: LockKey, { ttl, settings, options }: DistributedLockConfig) {
     this.#provider = provider
@@ -98,9 +99,9 @@ class DistributedLock implements api.DistributedLock {
     if (this.#pendingAcquire !== null) throw this.#refuse('is being acquired')
     if (this.isHeld) throw this.#refuse('holds it already')
 
-    // Refused callers that have not called `release()` by the time that a lock expires are not expected to any more.
+    // Refused callers that have not called `release()` within a TTL, or before a loss, are not expected to any more.
     const lostLock = this.#lock
-    if (lostLock !== null) this.#refusedCount = 0
+    if (lostLock !== null || this.#settings.clock.now() >= this.#lastRefusedAt + this.#ttl) this.#refusedCount = 0
 
     this.#lock = null
     this.#pendingAcquire = this.#acquire(lostLock, timeout, signal)
@@ -148,6 +149,7 @@ class DistributedLock implements api.DistributedLock {
   /** The caller may well take the error for ordinary contention, which is why there is a warning too. */
   #refuse(state: 'is being acquired' | 'holds it already'): LockError {
     this.#refusedCount += 1
+    this.#lastRefusedAt = this.#settings.clock.now()
 
     const error = alreadyAcquiredError(this.#resource, state)
     if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.detail)

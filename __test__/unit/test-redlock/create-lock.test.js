@@ -87,3 +87,18 @@ test('the late release() of a caller that was refused during a failed acquisitio
   await mutex.release()
   assert.equal(await isFree(), true)
 })
+
+test('if neither a failed caller nor a refused one calls release(), the object works as before after a TTL', async (t) => {
+  const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
+  await mutex.release()
+  await redlock.acquire('report', TTL)
+
+  const first = mutex.tryAcquire()
+  await assert.rejects(mutex.tryAcquire(), REFUSED)
+  assert.equal(await first, false)
+  await redlock.advance(2 * TTL)
+
+  assert.equal(await mutex.tryAcquire(), true)
+  await mutex.release()
+  assert.equal(await isFree(), true)
+})
