@@ -18,10 +18,10 @@ const NODE_FORMS = [
 
 /** How the URLs and connection strings of the usual clients contain a password. */
 const PASSWORD_FORMS = [
-  /(redis|valkey)[a-z+]*:\/\/.*@/is,
+  /((redis|valkey)[a-z+]*|unix):\/\/.*@/is,
   /:\/\/[^/]*:[^/]*@/,
   /^:.+@.+:\d+$/s,
-  /[?&,;](sentinel_)?password=/i,
+  /[?&,;](sentinel_?)?password=/i,
 ]
 
 const NODES_HINT = 'Name the nodes with --nodes, and separate several with commas: --nodes redis://a,redis://b'
