@@ -124,6 +124,7 @@ export default {
     await sendUntilHeard('behind an event that fails')
     const { rowCount } = await shop.query("DELETE FROM order_events WHERE payload = 'rejected'")
     assert.equal(rowCount, 1)
+    assert.doesNotMatch(warnings.join('\n'), /is not the leader now/)
 
     await disconnectListeners()
     await sendUntilHeard('after the server has ended the connection')
