@@ -135,7 +135,7 @@ export class ChannelObserver {
 
 /**
  * Wraps the user's `keyClass` to limit the cardinality of its label. Every value of a label creates a series that is
- * kept for ever, which is also why keys themselves never become labels.
+ * kept for ever, which is also why the keys of locks do not become labels.
  *
  * The warning does not show the key, because a user who keeps keys out of metrics would not want them in logs either.
  */

@@ -21,7 +21,10 @@ const DECORATOR = '@DistributedCron()'
 /** One day. */
 const DEFAULT_MAX_HOLD_MS = 86_400_000
 
-/** The options of `@DistributedCron`, which include those of `@Cron`, such as `timeZone`. */
+/**
+ * The options of `@DistributedCron`, which include those of `@Cron`, such as `timeZone`. Of those, `waitForCompletion`
+ * only skips the ticks that fall into a run: `stop()` of the scheduler's job does not wait for the run.
+ */
 export type DistributedCronOptions = schedule.CronOptions & JobOptions
 
 /** The options that `@DistributedCron` adds to those of `@Cron`. */
