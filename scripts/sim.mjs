@@ -2,13 +2,13 @@
 //   npm run sim -- --seeds 20000 [--first 0] [--mutant Name]   runs a range of seeds (`--first any` starts at random)
 //   npm run sim -- --seed 4711 [--mutant Name]                 runs one seed, and shrinks and traces a failure
 //   npm run sim -- --mutants                                   checks that CI's seeds or a fixed test catch each mutant
-//   npm run sim -- --rules                                     lists the invariants that every run must satisfy
+//   npm run sim -- --rules                                     lists the invariants, each with its kind
 //
 // `--mutants` skips the mutants that `npm run model-check -- --mutants` covers.
 //
-// `--tolerate-rare` lets a range of seeds go on after rare violations of three invariants, and lists them. It is meant
+// `--tolerate-rare` lets a range of seeds go on after rare violations of the service rules, and lists them. It is meant
 // for the nightly search: see `crates/sim/src/strictness.rs`. `--seed` stops at such a violation, so to replay a
-// history that breaks another invariant after it, use `--first 4711 --seeds 1 --tolerate-rare`.
+// history that breaks a safety rule after it, use `--first 4711 --seeds 1 --tolerate-rare`.
 
 import { spawn, spawnSync } from 'node:child_process'
 import { randomInt } from 'node:crypto'
@@ -17,7 +17,6 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { mutantScopes } from '../crates/model/scopes.mjs'
 import { mutants, mutantTests } from '../crates/sim/mutants.mjs'
-import { rules } from '../crates/sim/rules.mjs'
 import { root } from './support/addon.mjs'
 import { runCommand } from './support/command.mjs'
 import { buildMutants, isCaughtByTest } from './support/mutants.mjs'
@@ -39,11 +38,6 @@ const { values: options } = parseArgs({
     rules: { type: 'boolean', default: false },
   },
 })
-
-if (options.rules) {
-  for (const [name, description] of Object.entries(rules)) console.log(`${name}\t${description}`)
-  process.exit()
-}
 
 if (options['tolerate-rare'] && (options.seed !== undefined || options.mutants)) {
   process.stderr.write('--tolerate-rare cannot be combined with --seed or --mutants, which are always strict\n')
@@ -93,6 +87,7 @@ async function findCatcher(name) {
 }
 
 function buildArgs() {
+  if (options.rules) return ['rules']
   if (options.seed !== undefined) return ['seed', readInteger('seed')]
   const command = options['tolerate-rare'] ? 'tolerant-seeds' : 'seeds'
   return [command, chooseFirstSeed(), readInteger('seeds'), threads]

@@ -24,7 +24,7 @@
 //!   directed ones, and `regressions` holds fixed plans as unit tests.
 //! - [`simulation`] is the event loop, [`event`] lists its events, and [`trace`] records them.
 //! - [`world`] simulates the processes, servers and network, and injects the faults.
-//! - [`invariants`] checks the guarantees. `rules.mjs` describes each invariant in one sentence.
+//! - [`invariants`] checks the guarantees. [`rules`] gives each invariant a kind and a description.
 //! - [`coverage`] checks that enough histories reach each part of the protocol.
 //! - [`clock`] and [`rng`] provide virtual time and seeded randomness.
 //! - [`differential`] is a separate test, which compares the in-memory server with a real Redis server. It inspects the
@@ -44,6 +44,7 @@ mod plan;
 #[cfg(test)]
 mod regressions;
 mod rng;
+mod rules;
 mod run;
 mod scenarios;
 mod shrink;

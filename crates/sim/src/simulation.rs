@@ -44,8 +44,8 @@ pub(crate) struct Outcome {
     pub(crate) stats: Stats,
     /// The violation that has ended the history.
     pub(crate) violation: Option<Violation>,
-    /// The first violation that the [`Strictness`] has let pass.
-    pub(crate) tolerated_violation: Option<Violation>,
+    /// The violations that the [`Strictness`] has let pass: the first of each invariant.
+    pub(crate) tolerated_violations: Vec<Violation>,
     /// The trace as text. Only [`run_with_trace`] records it.
     pub(crate) lines: Vec<String>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Outcome {
 /// A violated invariant.
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
-    /// The invariant's name, as in `rules.mjs`.
+    /// The invariant's name, as in [`crate::rules`].
     pub(crate) invariant: &'static str,
     pub(crate) message: String,
 }
@@ -136,8 +136,8 @@ pub(crate) struct Simulation {
     strictness: Strictness,
     /// The first violation that is not tolerated.
     pub(crate) violation: Option<Violation>,
-    /// The first violation that is tolerated.
-    tolerated_violation: Option<Violation>,
+    /// The first tolerated violation of each invariant.
+    tolerated_violations: Vec<Violation>,
 
     /// For the error classes: the longest extra delay that a message has had a chance of so far.
     pub(crate) slowest_message_us: u64,
@@ -203,7 +203,7 @@ impl Simulation {
             young_rounds: BTreeMap::new(),
             strictness,
             violation: None,
-            tolerated_violation: None,
+            tolerated_violations: Vec::new(),
             slowest_message_us: plan.latency.slow_max_us,
             hold_until: BTreeMap::new(),
             dead_holders: Vec::new(),
@@ -221,8 +221,8 @@ impl Simulation {
         self.schedule_plan();
         self.run_events();
 
-        let Self { trace, stats, violation, tolerated_violation, .. } = self;
-        Outcome { hash: trace.hash(), stats, violation, tolerated_violation, lines: trace.into_lines() }
+        let Self { trace, stats, violation, tolerated_violations, .. } = self;
+        Outcome { hash: trace.hash(), stats, violation, tolerated_violations, lines: trace.into_lines() }
     }
 
     /// Connects each process to its nodes, without any delay.
@@ -315,9 +315,11 @@ impl Simulation {
     pub(crate) fn violate(&mut self, invariant: &'static str, message: String) {
         self.trace.record(self.now, [99, 0, 0], || format!("{invariant}: {message}"));
 
-        let is_tolerated = self.strictness.tolerates(invariant);
-        let first = if is_tolerated { &mut self.tolerated_violation } else { &mut self.violation };
-        first.get_or_insert(Violation { invariant, message });
+        if !self.strictness.tolerates(invariant) {
+            self.violation.get_or_insert(Violation { invariant, message });
+        } else if self.tolerated_violations.iter().all(|earlier| earlier.invariant != invariant) {
+            self.tolerated_violations.push(Violation { invariant, message });
+        }
     }
 
     /// Passes an event to its handler. If the receiving process is paused, or the event needs a JavaScript thread that
@@ -375,6 +377,7 @@ impl Simulation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rules::{Kind, RULES, Rule};
 
     /// Runs a history that begins with violations of these invariants.
     fn run_after_violating(invariants: &[&'static str], strictness: Strictness) -> Outcome {
@@ -385,25 +388,41 @@ mod tests {
         simulation.run()
     }
 
-    fn name_of(violation: Option<Violation>) -> Option<&'static str> {
-        violation.map(|violation| violation.invariant)
+    /// Returns the invariant that has ended a history, and those that were tolerated.
+    fn names_of(outcome: &Outcome) -> (Option<&'static str>, Vec<&'static str>) {
+        let tolerated = outcome.tolerated_violations.iter().map(|violation| violation.invariant).collect();
+        (outcome.violation.as_ref().map(|violation| violation.invariant), tolerated)
     }
 
     #[test]
-    fn a_tolerated_violation_ends_a_strict_history_but_not_a_tolerant_one() {
-        for invariant in ["bounded_wait", "busy_means_rival", "succession"] {
-            let strict = run_after_violating(&[invariant], Strictness::Strict);
-            assert_eq!((name_of(strict.violation), name_of(strict.tolerated_violation)), (Some(invariant), None));
+    fn a_tolerant_history_goes_on_after_any_service_rule_and_ends_at_any_safety_rule() {
+        let full_length = run_seed(0, Strictness::Strict).stats.events;
 
-            let tolerant = run_after_violating(&[invariant], Strictness::Tolerant);
-            assert_eq!((name_of(tolerant.violation), name_of(tolerant.tolerated_violation)), (None, Some(invariant)));
-            assert_eq!(tolerant.stats.events, run_seed(0, Strictness::Strict).stats.events);
+        for &Rule { name, kind, .. } in RULES {
+            assert_eq!(names_of(&run_after_violating(&[name], Strictness::Strict)), (Some(name), vec![]));
+
+            let tolerant = run_after_violating(&[name], Strictness::Tolerant);
+            let expected = match kind {
+                Kind::Safety => ((Some(name), vec![]), 0),
+                Kind::Service => ((None, vec![name]), full_length),
+            };
+            assert_eq!((names_of(&tolerant), tolerant.stats.events), expected);
         }
     }
 
     #[test]
-    fn a_tolerated_violation_does_not_hide_a_second_holder() {
-        let outcome = run_after_violating(&["bounded_wait", "mutual_exclusion"], Strictness::Tolerant);
-        assert_eq!(name_of(outcome.violation), Some("mutual_exclusion"));
+    fn a_tolerated_violation_hides_neither_another_one_nor_a_second_holder() {
+        let outcome = run_after_violating(&["progress", "progress", "order", "mutual_exclusion"], Strictness::Tolerant);
+        assert_eq!(names_of(&outcome), (Some("mutual_exclusion"), vec!["progress", "order"]));
+    }
+
+    #[test]
+    fn a_call_that_never_ends_breaks_a_safety_rule() {
+        let mut simulation = Simulation::new(generate_plan(0), Strictness::Tolerant, Trace::new(false));
+        // No engine knows of this call, so none answers it.
+        let call = simulation.calls.add(simulation.plan.ops[0].clone(), false);
+        simulation.calls.open(call);
+
+        assert_eq!(names_of(&simulation.run()).0, Some("one_answer"));
     }
 }

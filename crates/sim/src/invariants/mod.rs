@@ -1,4 +1,4 @@
-//! The invariants that each history must satisfy. `rules.mjs` lists their names, with one sentence each.
+//! The invariants that each history must satisfy. [`crate::rules`] lists their names, with one sentence each.
 //!
 //! Invariants over the whole state are checked after every event. The rest are checked by [`crate::world`] at the event
 //! that they concern, such as a grant or a failure, and the simplest of these live in `world/workload.rs`.

@@ -90,7 +90,7 @@ impl Simulation {
         }
     }
 
-    /// Checks a part of `no_leaks` at the end of a history: a receiver that has not crashed has removed its used
+    /// Checks a part of `no_keys_left` at the end of a history: a receiver that has not crashed has removed its used
     /// ticket. Only the sender can clean up after a swap that arrives later than the receiver's requests.
     pub(super) fn check_used_tickets_removed(&mut self) {
         for server in 0..self.servers.len() {
@@ -103,7 +103,8 @@ impl Simulation {
                     && record.stored_on.contains(&server)
                     && !record.is_restored
                 {
-                    self.violate("no_leaks", format!("server {server} still has the ticket that call {call} has used"));
+                    let message = format!("server {server} still has the ticket that call {call} has used");
+                    self.violate("no_keys_left", message);
                 }
             }
         }

@@ -1,0 +1,17 @@
+'use strict'
+
+// The nightly search must still fail for bugs that show in few histories, even if they break only service rules.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+
+for (const mutant of ['NotifiedWaiterUnwatched', 'FailingWaiterIsRival', 'LastCopyOutvoted']) {
+  test(`a tolerant search of 100,000 seeds fails for the mutant ${mutant}, and replays a seed`, async () => {
+    const { runCommand } = await import('../../scripts/support/command.mjs')
+    const args = ['scripts/sim.mjs', '--seeds', '100000', '--tolerate-rare', '--mutant', mutant]
+    const { code, output } = await runCommand('node', args)
+
+    assert.equal(code, 1, output.slice(-2000))
+    assert.match(output, /^the search has failed .*the smallest plan that fails/ms)
+  })
+}
