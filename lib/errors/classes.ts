@@ -61,7 +61,10 @@ export class LockError extends Error {
   declare readonly attempts: number
   /** If nodes are quarantined: the time in milliseconds until they can grant a lock with this call's TTL. */
   declare readonly retryAfter?: number
-  /** How each node voted in the last attempt. A node that was not asked, or has not replied, is left out. */
+  /**
+   * How each node voted in the last attempt. A node that was not asked, or has not yet replied to a request for a new
+   * lock, is left out.
+   */
   declare readonly votes: readonly Vote[]
 
   constructor(message: string, details: LockErrorDetails = {}) {

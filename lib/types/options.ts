@@ -169,9 +169,9 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
    * - `'observed'` quarantines every server that is younger than that, unless the records on the nodes show that it is
    *   new. If too few other nodes are left, quarantined nodes vote, and a lock needs more than a quorum.
    * - `'strict'` never lets quarantined nodes vote, and quarantines even brand-new servers.
-   * - `'reclaim'` quarantines a restarted or promoted node for only 1 s, in which holders restore their locks. A holder
-   *   that does not reach the node before it grants new locks loses its lock, and finds out once it does reach the
-   *   node.
+   * - `'reclaim'` quarantines a restarted or promoted node for only 1 s (2 s if the quorum is not all nodes), in which
+   *   holders restore their locks. A holder that does not reach the node before it grants new locks loses its lock, and
+   *   finds out once it does reach the node.
    * - `false` quarantines no node, so one further failure can give a lock two holders. It is meant for tests that start
    *   fresh servers.
    *

@@ -56,7 +56,7 @@ export interface Vote {
    * - `granted`: the node voted for the lock.
    * - `refused`: the node voted against it, usually because another call holds the key.
    * - `faulted`: the node could not vote.
-   * - `pending`: the node had not replied yet, or was not asked because too few other nodes could vote.
+   * - `pending`: the node's reply to an extension or a renewal was still on its way.
    */
   readonly vote: 'granted' | 'refused' | 'faulted' | 'pending'
 
