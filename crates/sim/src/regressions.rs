@@ -1,4 +1,4 @@
-//! Regression tests for bugs that random seeds found, or missed.
+//! Fixed plans for orders of events that random seeds seldom reach.
 //!
 //! A seed reproduces its history only at one commit. Each test therefore builds its own plan, and uses seeds only to
 //! vary the timing.
