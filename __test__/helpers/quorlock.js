@@ -3,7 +3,7 @@
 // The package under test, loaded as its users load it. Each instance is closed after its test.
 
 const api = require('../..')
-const { TIMING } = require('../../dist/options/options')
+const { TIMING } = require('../../dist/options/timing')
 const { PATIENT } = require('./timeouts')
 const { waitFor } = require('../../testbed/wait')
 

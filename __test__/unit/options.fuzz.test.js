@@ -8,7 +8,7 @@ const assert = require('node:assert/strict')
 const { inspect } = require('node:util')
 const { nodesFromEnv } = require('../../dist/options/env')
 const { parseNodes } = require('../../dist/options/nodes')
-const { parseOptions } = require('../../dist/options/options')
+const { parseOptions } = require('../../dist/options/settings')
 const { randomFrom } = require('../property/multi-process/random')
 
 const FIRST = Number(process.env.QUORLOCK_FUZZ_SEED ?? 1)

@@ -2,7 +2,7 @@
 
 import { isContention } from '../errors/classes'
 import { Refusal } from '../lock/source'
-import { parseRequest } from '../options/options'
+import { parseRequest } from '../options/request'
 import type { AcquireOptions, Lock, LockKey } from '../types'
 import { type CallContext, reportFailure, startTrace, tryLock } from './context'
 

@@ -11,7 +11,9 @@ import { AcquireTrace, channels } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource, Refusal } from '../lock/source'
-import { expectsContention, type LockRequest, type Settings, withWait } from '../options/options'
+import { expectsContention, type LockRequest } from '../options/request'
+import { withWait } from '../options/retry'
+import type { Settings } from '../options/settings'
 import { ServedByBatch } from './batch'
 
 /** What an instance is made of. A `Redlock`, a `FallbackLock` and a `PostgresLockProvider` differ in their source. */

@@ -1,6 +1,6 @@
 // A call that the addon has accepted, and whose completion the client awaits.
 
-import type { LockRequest } from '../options/options'
+import type { LockRequest } from '../options/request'
 import type { AbortSignalLike, AbortSubscriber } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
 import type { ResolverOwner, Settle } from './resolvers'

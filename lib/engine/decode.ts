@@ -17,7 +17,7 @@ import {
 } from '../errors/messages'
 import { countLiveNodes, countVotes, decodeHolder, decodeVotes } from '../errors/votes'
 import type { ReleaseOutcome } from '../lock/lease'
-import type { Settings } from '../options/options'
+import type { Settings } from '../options/settings'
 import { warnInternal } from '../runtime/warnings'
 import { parseLockValue } from '../storage/lock-value'
 import type { Inspection, LockKey, LostReason, NodeStats, Stats } from '../types'

@@ -2,7 +2,7 @@
 // takes its waiters out of their queues. A lock that has not been released is left to expire, because its holder's last
 // write may still be on its way.
 
-import { TIMING } from '../options/options'
+import { TIMING } from '../options/timing'
 import { now } from '../runtime/clock'
 import { warnInternal } from '../runtime/warnings'
 import { openCompletionQueue } from './completion-queue'

@@ -8,7 +8,7 @@ import type { Emitter } from '../events/emitter'
 import type { NodeMessage } from '../events/types'
 import { requestCredentials } from '../options/credentials'
 import type { CredentialProviders } from '../options/nodes'
-import type { Settings } from '../options/options'
+import type { Settings } from '../options/settings'
 import { warnInternal } from '../runtime/warnings'
 import type { VoteCode } from '../types'
 

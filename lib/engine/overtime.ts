@@ -7,7 +7,9 @@
 // at the end of two stages. A competing attempt does not last that long, since each has a new id.
 
 import type { CallDetail, OvertimeConfig } from '../../src/binding/binding'
-import { getRetryPeriodMs, type LockRequest, type Settings, withWait } from '../options/options'
+import type { LockRequest } from '../options/request'
+import { getRetryPeriodMs, withWait } from '../options/retry'
+import type { Settings } from '../options/settings'
 import { parseLockValue } from '../storage/lock-value'
 
 /** How long the stages last that come before the full period, in milliseconds. */

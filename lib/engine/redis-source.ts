@@ -3,7 +3,7 @@
 import type { Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource, Refusal } from '../lock/source'
-import type { LockRequest } from '../options/options'
+import type { LockRequest } from '../options/request'
 import type { HeldLock, Inspection, LockKey, Stats } from '../types'
 
 /** A source whose locks are on Redis nodes, and which can report on these nodes. `Client` and `Router` implement it. */

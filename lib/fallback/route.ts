@@ -2,7 +2,7 @@
 
 import type { QuorumUnavailableError } from '../errors/classes'
 import type { Lease } from '../lock/lease'
-import type { LockRequest } from '../options/options'
+import type { LockRequest } from '../options/request'
 import { type AbortSignalLike, CombinedSignal } from '../runtime/abort-listeners'
 import type { LockKey } from '../types'
 

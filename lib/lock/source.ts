@@ -1,6 +1,6 @@
 // The seam between the calls of the public API (calls/) and the places that grant locks.
 
-import type { LockRequest } from '../options/options'
+import type { LockRequest } from '../options/request'
 import type { CloseOptions, Lock } from '../types'
 import type { Lease } from './lease'
 

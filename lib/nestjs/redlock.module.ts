@@ -25,7 +25,7 @@ import {
   validateKnownOptions,
   validateObject,
 } from '../errors/validate'
-import { allowedOptions } from '../options/options'
+import { allowedOptions } from '../options/table'
 import { Redlock } from '../redlock'
 import { getControl } from '../runtime/control'
 import { getErrorMessage } from '../runtime/warnings'

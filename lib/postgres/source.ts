@@ -22,14 +22,10 @@ import type { Lease, LeaseIssuer } from '../lock/lease'
 import { type CallProgress, PendingCalls } from '../lock/pending-calls'
 import type { LockSource } from '../lock/source'
 import { warnOfSuspiciousKey } from '../lock/suspicious-key'
-import {
-  type LockRequest,
-  MAX_TTL_MS,
-  parseOptions,
-  parseRequest,
-  type RetryPolicy,
-  type Settings,
-} from '../options/options'
+import { type LockRequest, parseRequest } from '../options/request'
+import type { RetryPolicy } from '../options/retry'
+import { parseOptions, type Settings } from '../options/settings'
+import { MAX_TTL_MS } from '../options/table'
 import { now, sleep } from '../runtime/clock'
 import { getErrorMessage } from '../runtime/warnings'
 import type * as api from '../types'

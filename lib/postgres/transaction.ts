@@ -4,7 +4,7 @@
 import type { Duplex } from 'node:stream'
 import type { DatabaseError, Pool, PoolClient, QueryConfig, QueryResult } from 'pg'
 import { MAX_MS } from '../errors/validate'
-import { TIMING } from '../options/options'
+import { TIMING } from '../options/timing'
 import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'

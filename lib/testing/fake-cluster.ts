@@ -5,7 +5,7 @@ import type { ClientConfig, NativeClient, NativeTestHarness } from '../../src/bi
 import { Client } from '../engine/client'
 import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
 import type { ParsedNodes } from '../options/nodes'
-import type { TestCluster } from '../options/options'
+import type { TestCluster } from '../options/settings'
 import { endOfTurn } from '../runtime/clock'
 
 /**

@@ -1,4 +1,4 @@
-// The options of the constructor and of each call, as users see them. options/options.ts validates them and holds the
+// The options of the constructor and of each call, as users see them. options/table.ts validates them and holds the
 // defaults, so a change there must be reflected in the doc comments here.
 
 import type { NodeSource } from './nodes'

@@ -2,7 +2,7 @@
 
 // Addresses where no node answers, and helpers for tests of a Redlock with a fallback.
 
-const { TIMING } = require('../../../dist/options/options')
+const { TIMING } = require('../../../dist/options/timing')
 const { freePort } = require('../../../testbed/ports')
 const { createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')

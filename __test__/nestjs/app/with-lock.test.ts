@@ -420,7 +420,7 @@ for (const [name, Locked, method] of [
       deferRelease: () => {},
     }
     const decorate = Locked as (key: string, options: object) => MethodDecorator
-    const { allowedOptions } = required(join(required.resolve('quorlock'), '../dist/options/options.js'))
+    const { allowedOptions } = required(join(required.resolve('quorlock'), '../dist/options/table.js'))
     assert.deepEqual([...Object.keys(values), 'ticket'], allowedOptions('withLock'), 'this test must know all options')
 
     const mock = { [method]: (_key: string, ttl: number, _fn: unknown, options: object) => ({ ttl, options }) }

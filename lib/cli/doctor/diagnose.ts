@@ -3,7 +3,8 @@
 
 import type { NodeFailure } from '../../../src/binding/binding'
 import { formatFault } from '../../errors/faults'
-import { MAX_TTL_MS, parseOptions } from '../../options/options'
+import { parseOptions } from '../../options/settings'
+import { MAX_TTL_MS } from '../../options/table'
 import { loadNative } from '../../runtime/load-native'
 import type { Membership } from '../membership'
 import { CLUSTER_HINT } from '../nodes'

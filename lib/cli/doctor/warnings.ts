@@ -2,7 +2,7 @@
 // warnings, and what no single client can see, such as processes that disagree about the nodes.
 
 import { formatFault } from '../../errors/faults'
-import { parseOptions } from '../../options/options'
+import { parseOptions } from '../../options/settings'
 import { formatPrefix, type Membership } from '../membership'
 import { formatDuration, formatNames, pluralize } from '../print'
 import { getProcessLabel } from '../processes'
