@@ -1,14 +1,14 @@
 // The public class. It inherits the calls that lock from calls/base-lock-provider.ts, and adds the queries about its
-// nodes, which validate their arguments and delegate to the engine (engine/) or to admin/. The doc comments here, in
+// nodes, which validate their arguments and delegate to engine-client/ or to admin/. The doc comments here, in
 // that base class and in types/ become the manual, index.d.ts.
 
 import { isLocked } from './admin/is-locked'
 import { listLocks } from './admin/scan'
 import { BaseLockProvider } from './calls/base-lock-provider'
 import type { CallContext } from './calls/context'
-import { Client } from './engine/client'
-import type { RedisSource } from './engine/redis-source'
-import { Router } from './engine/router'
+import { Client } from './engine-client/client'
+import type { RedisSource } from './engine-client/redis-source'
+import { Router } from './engine-client/router'
 import { closedError } from './errors/messages'
 import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from './errors/validate'
 import { Emitter } from './events/emitter'

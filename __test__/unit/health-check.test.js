@@ -4,7 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { awaitInspections } = require('../../dist/engine/health-check')
+const { awaitInspections } = require('../../dist/engine-client/health-check')
 const { getFault, setFault } = require('../../dist/errors/faults')
 const clock = require('../../dist/runtime/clock')
 const { useVirtualTime } = require('../helpers/virtual-time')

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { formatNoServerWarning } = require('../../dist/engine/node-reports')
+const { formatNoServerWarning } = require('../../dist/engine-client/node-reports')
 
 const REFUSED = {
   code: 'CONNECT',

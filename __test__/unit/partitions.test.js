@@ -4,8 +4,8 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
-const { Router } = require('../../dist/engine/router')
-const { openCompletionQueue } = require('../../dist/engine/completion-queue')
+const { Router } = require('../../dist/engine-client/router')
+const { openCompletionQueue } = require('../../dist/engine-client/completion-queue')
 const { Emitter } = require('../../dist/events/emitter')
 const { parseOptions } = require('../../dist/options/settings')
 const { PARTITION_TAGS, getPartition, getPartitionPrefix } = require('../../dist/storage/partitions')

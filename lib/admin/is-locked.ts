@@ -1,7 +1,7 @@
 // Implements `isLocked()`, which reads from the nodes whether any process holds a key. It uses the engine's own
 // connections, since it needs nothing more than `inspect`.
 
-import type { RedisSource } from '../engine/redis-source'
+import type { RedisSource } from '../engine-client/redis-source'
 import { getFault } from '../errors/faults'
 import { type FailedNode, formatKeys, noMajorityError } from '../errors/messages'
 import { loadNative } from '../runtime/load-native'

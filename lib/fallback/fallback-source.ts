@@ -8,7 +8,7 @@
 // processes may well be holding that lock on these nodes.
 
 import type { BaseLockProvider } from '../calls/base-lock-provider'
-import type { RedisSource } from '../engine/redis-source'
+import type { RedisSource } from '../engine-client/redis-source'
 import { isContention, isLockError, isOutage, type LockError, QuorumUnavailableError } from '../errors/classes'
 import { closedError, fallbackFailedError } from '../errors/messages'
 import { countLiveNodes, countVotes } from '../errors/votes'

@@ -1,6 +1,6 @@
 // The life of one granted lock. A lease tracks whether the lock is held, lost or released, owns the abort signal,
 // queues extensions, reports a loss, and makes sure that the lock is released only once. Everything that depends on
-// where the lock is stored is left to a subclass: engine/native-lease.ts for Redis, and postgres/lease.ts for Postgres.
+// where the lock is stored is left to a subclass: engine-client/native-lease.ts for Redis, and postgres/lease.ts for Postgres.
 
 import { type LockLostError, rejectWithAsyncStack } from '../errors/classes'
 import {

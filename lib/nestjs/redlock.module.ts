@@ -15,7 +15,7 @@ import {
   type Provider,
 } from '@nestjs/common'
 import { ApplicationConfig, ModulesContainer } from '@nestjs/core'
-import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine/closer'
+import { DEFAULT_CLOSE_TIMEOUT_MS } from '../engine-client/closer'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import {
   MAX_MS,

@@ -36,7 +36,7 @@ export interface LockRequest extends CommonOptions {
    * See {@link needsVerdict}.
    */
   needsVerdict: boolean
-  /** Only once a stage of the overtime has ended without a verdict. See engine/overtime.ts. */
+  /** Only once a stage of the overtime has ended without a verdict. See engine-client/overtime.ts. */
   earlierStages?: { readonly count: number; readonly attempts: number; readonly blockers: readonly string[] }
   /** Only for the claim of a tick: the TTL by which the restart guard judges it, which is that of its job. */
   guardedTtl?: number

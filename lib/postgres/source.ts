@@ -12,7 +12,7 @@
 
 import { createHash } from 'node:crypto'
 import type * as pg from 'pg'
-import { Client } from '../engine/client'
+import { Client } from '../engine-client/client'
 import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
 import { redactErrorMessage } from '../errors/describe'
 import { couldNotLock, formatAttempts } from '../errors/messages'

@@ -2,8 +2,8 @@
 // addon. This file adds the timers of the JavaScript side, and makes each step of a test wait for its effects.
 
 import type { ClientConfig, NativeClient, NativeTestHarness } from '../../src/binding/binding'
-import { Client } from '../engine/client'
-import { type CompletionQueue, openCompletionQueue } from '../engine/completion-queue'
+import { Client } from '../engine-client/client'
+import { type CompletionQueue, openCompletionQueue } from '../engine-client/completion-queue'
 import type { ParsedNodes } from '../options/nodes'
 import type { TestCluster } from '../options/settings'
 import { endOfTurn } from '../runtime/clock'

@@ -1,4 +1,4 @@
-//! Lets `lib/engine/debug-log.ts` switch the debug log on, and add lines of its own.
+//! Lets `lib/engine-client/debug-log.ts` switch the debug log on, and add lines of its own.
 
 use napi_derive::napi;
 
