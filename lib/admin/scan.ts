@@ -126,7 +126,7 @@ interface Search {
 }
 
 /** A Redis key that may hold a lock. */
-interface Candidate extends Pick<StoredLock, 'remaining'> {
+interface PossibleLock extends Pick<StoredLock, 'remaining'> {
   key: string
 }
 
@@ -262,8 +262,8 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
   if (node.admin === undefined) return scan
 
   const deadline = now() + SCAN_TIMEOUT_MS
-  const persistent: Candidate[] = []
-  const addLocks = async (candidates: Candidate[]) => {
+  const persistent: PossibleLock[] = []
+  const addLocks = async (candidates: PossibleLock[]) => {
     for (const { key, ...lock } of await readLocks(node, candidates)) scan.locks.set(toShownKey(key) ?? key, lock)
   }
 
@@ -316,7 +316,7 @@ async function* scanPages(node: AdminConnection, pattern: string): AsyncGenerato
 }
 
 /** Reads the expiry of those keys that may hold locks, and that the Redis user is allowed to read. */
-async function readCandidates(node: AdminConnection, keys: readonly string[]): Promise<Candidate[]> {
+async function readCandidates(node: AdminConnection, keys: readonly string[]): Promise<PossibleLock[]> {
   const possible = keys.filter((key) => !isLockLookalike(key))
   const ttls = await sendForEach(node, possible, (key) => ['PTTL', key])
 
@@ -333,7 +333,10 @@ function isLockLookalike(key: string): boolean {
 }
 
 /** Reads the values of the candidates, and returns those that are locks. */
-async function readLocks(node: AdminConnection, candidates: readonly Candidate[]): Promise<(Candidate & StoredLock)[]> {
+async function readLocks(
+  node: AdminConnection,
+  candidates: readonly PossibleLock[],
+): Promise<(PossibleLock & StoredLock)[]> {
   const values = await sendForEach(node, candidates, ({ key }) => ['GETRANGE', key, 0, MAX_VALUE_BYTES - 1])
   const locks = candidates.flatMap(({ key, remaining }, i) => {
     const value = values[i]

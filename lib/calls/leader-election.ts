@@ -35,7 +35,7 @@ const TERM_OPTIONS = ['wait', 'maxHold', 'signal'] as const
 const MAX_CAUSE_DEPTH = 10
 
 /** A running call of `runAsLeader()`. */
-interface Candidate {
+interface Campaign {
   readonly key: string
   readonly ttl: number
   /** Ends the campaign, on behalf of the caller's signal or of `close()`. */
@@ -51,7 +51,7 @@ interface Candidate {
 /** The running calls of `runAsLeader()` of one instance. */
 export class Campaigns {
   readonly #context: CallContext
-  readonly #candidates = new Set<Candidate>()
+  readonly #campaigns = new Set<Campaign>()
   /** See {@link standBy}. */
   readonly #standbys = new Set<{ readonly key: string }>()
   #isStopped = false
@@ -77,15 +77,15 @@ export class Campaigns {
     if (this.#isStopped || this.#context.source.isDraining) throw closedError('lock', key)
 
     const stop = new AbortController()
-    const candidate: Candidate = { key, ttl, stop, signal: null, isWaiting: false, lock: null }
-    if (signal !== undefined) listenForAbort(signal, candidate, () => stop.abort(getAbortReason(signal)))
-    this.#candidates.add(candidate)
+    const campaign: Campaign = { key, ttl, stop, signal: null, isWaiting: false, lock: null }
+    if (signal !== undefined) listenForAbort(signal, campaign, () => stop.abort(getAbortReason(signal)))
+    this.#campaigns.add(campaign)
 
     try {
-      await campaign(this.#context, candidate, fn)
+      await runCampaign(this.#context, campaign, fn)
     } finally {
-      stopListeningForAbort(candidate)
-      this.#candidates.delete(candidate)
+      stopListeningForAbort(campaign)
+      this.#campaigns.delete(campaign)
     }
   }
 
@@ -98,10 +98,10 @@ export class Campaigns {
 
   listElections(): ElectionStats[] {
     const elections = new Map<string, ElectionStats>()
-    for (const { key } of [...this.#standbys, ...this.#candidates])
+    for (const { key } of [...this.#standbys, ...this.#campaigns])
       elections.set(key, { key, isLeader: false, waiting: 0 })
 
-    for (const { key, lock, isWaiting } of this.#candidates) {
+    for (const { key, lock, isWaiting } of this.#campaigns) {
       const election = elections.get(key) as ElectionStats
       election.isLeader ||= lock?.isHeld === true
       election.waiting += Number(isWaiting)
@@ -112,23 +112,23 @@ export class Campaigns {
   /** Ends all campaigns for good, and asks the leaders to stop. */
   stopAll(): void {
     this.#isStopped = true
-    for (const { key, stop } of this.#candidates) stop.abort(closedError('keep the leadership of', key))
+    for (const { key, stop } of this.#campaigns) stop.abort(closedError('keep the leadership of', key))
   }
 }
 
 /** Campaigns for the leadership, term after term, until it is stopped or `fn` ends a term of its own accord. */
-async function campaign(context: CallContext, candidate: Candidate, fn: LockCallback<unknown>): Promise<void> {
+async function runCampaign(context: CallContext, campaign: Campaign, fn: LockCallback<unknown>): Promise<void> {
   const { settings, emitter } = context
   const { clock } = settings
-  const { key, ttl } = candidate
-  const stop = candidate.stop.signal
+  const { key, ttl } = campaign
+  const stop = campaign.stop.signal
 
   for (let isFirstAttempt = true; !stop.aborted; isFirstAttempt = false) {
     let isElected = false
     const term = (lock: Lock) => {
       isElected = true
-      candidate.isWaiting = false
-      candidate.lock = lock
+      campaign.isWaiting = false
+      campaign.lock = lock
       return serveTerm(lock, fn, stop, clock)
     }
 
@@ -139,11 +139,11 @@ async function campaign(context: CallContext, candidate: Candidate, fn: LockCall
       const options = { wait: isFirstAttempt ? 0 : Infinity, maxHold: Infinity, signal: stop }
       const request = parseRequest(settings, method, key, ttl, options, TERM_OPTIONS)
 
-      candidate.isWaiting = true
+      campaign.isWaiting = true
       const hasResigned = await runWithLock(context, { ...request, isLeadership: true }, term)
       if (hasResigned) return
     } catch (error) {
-      candidate.isWaiting = false
+      campaign.isWaiting = false
       if (isElected) throw error
       if (stop.aborted) return
       if (!(error instanceof QuorumUnavailableError || isContention(error))) throw error
