@@ -68,7 +68,8 @@ class DistributedLock implements api.DistributedLock {
 
   /** How many calls of `release()` may still come from callers other than the holder. */
   #refusedCount = 0
-  #lastRefusedAt = -Infinity
+  /** From when on those calls are no longer expected, unless the object holds a lock. */
+  #forgetRefusedAt = -Infinity
 
   constructor(provider: Provider, resource: LockKey, { ttl, settings, options }: DistributedLockConfig) {
     this.#provider = provider
@@ -102,8 +103,9 @@ class DistributedLock implements api.DistributedLock {
 
     // Refused callers that have not called `release()` within a TTL, or before a loss, are not expected to any more.
     const lostLock = this.#lock
-    if (lostLock !== null || this.#settings.clock.now() >= this.#lastRefusedAt + this.#ttl) this.#refusedCount = 0
+    if (lostLock !== null || this.#settings.clock.now() >= this.#forgetRefusedAt) this.#refusedCount = 0
 
+    const forgetRefusedAt = this.#forgetRefusedAt
     this.#lock = null
     this.#pendingAcquire = this.#acquire(lostLock, timeout, signal)
     try {
@@ -112,6 +114,8 @@ class DistributedLock implements api.DistributedLock {
       this.#pendingAcquire = null
       // If this caller has failed too, its own `release()` must not be taken for that of a refused one.
       if (this.#lock === null && this.#refusedCount > 0) this.#refusedCount += 1
+      // If it has overlapped with a refused caller, it may only get to its `release()` from now on.
+      if (this.#forgetRefusedAt !== forgetRefusedAt) this.#expectReleases()
     }
 
     return this.#lock !== null
@@ -150,11 +154,15 @@ class DistributedLock implements api.DistributedLock {
   /** The caller may well take the error for ordinary contention, which is why there is a warning too. */
   #refuse(state: 'is being acquired' | 'holds it already'): LockError {
     this.#refusedCount += 1
-    this.#lastRefusedAt = this.#settings.clock.now()
+    this.#expectReleases()
 
     const error = alreadyAcquiredError(this.#resource, state)
     if (isFirstWarning('REENTRANT createLock')) warnThrough(this.#provider, 'REENTRANT', error.detail)
     return error
+  }
+
+  #expectReleases(): void {
+    this.#forgetRefusedAt = this.#settings.clock.now() + this.#ttl
   }
 
   async #acquire(

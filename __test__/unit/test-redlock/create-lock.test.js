@@ -102,3 +102,19 @@ test('if neither a failed caller nor a refused one calls release(), the object w
   await mutex.release()
   assert.equal(await isFree(), true)
 })
+
+test('the late release() of a caller that has waited for longer than the TTL leaves the next holder alone', async (t) => {
+  const { redlock, mutex, isFree } = await holdShared(t)
+  await mutex.release()
+  const other = await redlock.acquire('report', TTL, { renew: true })
+
+  const first = mutex.tryAcquire(2 * TTL)
+  await assert.rejects(mutex.tryAcquire(), REFUSED)
+  await redlock.advance(2 * TTL + 100)
+  assert.equal(await first, false)
+  await other.release()
+
+  assert.equal(await mutex.tryAcquire(), true)
+  await mutex.release() // that of the first caller
+  assert.equal(await isFree(), false)
+})
