@@ -21,7 +21,7 @@ const PASSWORD_FORMS = [
   /((redis|valkey)[a-z+]*|unix):\/\/.*@/is,
   /:\/\/[^/]*:[^/]*@/,
   /^:.+@.+:\d+$/s,
-  /[?&,;](sentinel_?)?password=/i,
+  /[?&,;]\w*password=/i,
 ]
 
 const NODES_HINT = 'Name the nodes with --nodes, and separate several with commas: --nodes redis://a,redis://b'

@@ -85,6 +85,7 @@ test('the command line refuses a node in the wrong place, and never prints its p
     [['list', '--', ':S3cret@redis-2:6379'], several],
     [['list', '--', 'redis://S3cret@redis-2'], several],
     [['list', 'redis-2:6379,password=S3cret'], several],
+    [['list', '--', 'rediss://redis-2?ssl_password=S3cret'], several],
     [['list', 'redis-2:26379?sentinelPassword=S3cret'], several],
     [['list', '--', 'unix://:S3cret/x@/run/redis.sock'], several],
     [['doctor', `--nodes ${a}`], /begins with --nodes\. An option and its value are two arguments/],
