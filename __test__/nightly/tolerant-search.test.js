@@ -12,6 +12,6 @@ for (const mutant of ['NotifiedWaiterUnwatched', 'FailingWaiterIsRival', 'LastCo
     const { code, output } = await runCommand('node', args)
 
     assert.equal(code, 1, output.slice(-2000))
-    assert.match(output, /^the search has failed .*the smallest plan that fails/ms)
+    assert.match(output, /the smallest plan that fails.*^the search has failed /ms)
   })
 }

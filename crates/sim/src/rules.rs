@@ -7,9 +7,9 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A single violation is a bug, in the engine or in the check. This includes a call that never ends.
+    /// A single violation is a bug, in the engine or in the check. A call that never ends breaks such a rule.
     Safety,
-    /// The rule says whether a call is served under faults, how soon, in which order, or with which error.
+    /// Whether a call is served, how soon, in which order and with which error, and what is lost or left behind.
     Service,
 }
 

@@ -69,21 +69,21 @@ fn run_seeds(
     println!("{} wide rounds and {} full restarts were won", stats.wide_grants, stats.full_restart_grants);
     println!("{} locks were transferred and {} tickets redeemed", stats.transfers, stats.redemptions);
 
-    let has_passed = match summary.find_failure(count) {
-        None => coverage.report(*histories),
-        Some(Failure { seed, reason, is_listed }) => {
-            // The replay does not decide the result, because a history that is not deterministic may pass this time.
-            println!("the search has failed {reason}");
-            replay_seed(seed, if is_listed { Strictness::Strict } else { strictness });
-            false
-        }
-    };
+    let failure = summary.find_failure(count);
+    if let Some(Failure { seed, is_listed, .. }) = failure {
+        // The replay does not decide the result, because a history that is not deterministic may pass this time.
+        replay_seed(seed, if is_listed { Strictness::Strict } else { strictness });
+    }
+    let has_passed = failure.is_none() && coverage.report(*histories);
 
     if strictness == Strictness::Tolerant {
         println!("listed seeds: {} (the limit is {})", summary.listed.len(), max_tolerated_histories(count));
         for (invariant, histories) in summary.count_by_invariant() {
             println!("{histories:5} {invariant}");
         }
+    }
+    if let Some(Failure { reason, .. }) = failure {
+        println!("the search has failed {reason}");
     }
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -210,7 +210,13 @@ impl Summary {
         }
 
         let limit = max_tolerated_histories(seed_count);
-        let seed = *self.listed.keys().next().filter(|_| self.listed.len() as u64 > limit)?;
+        if self.listed.len() as u64 <= limit {
+            return None;
+        }
+
+        // The other seeds may be the rare exceptions that every search has.
+        let (commonest, _) = self.count_by_invariant().into_iter().max_by_key(|(_, histories)| *histories)?;
+        let (&seed, _) = self.listed.iter().find(|(_, invariants)| invariants.contains(&commonest))?;
         Some(Failure { seed, reason: format!("because it has listed more than {limit} seeds"), is_listed: true })
     }
 
@@ -264,15 +270,15 @@ mod tests {
 
     #[test]
     fn a_search_counts_a_history_once_for_its_limit_and_once_for_each_rule() {
-        let summary = search(0, 100_000, 2, |seed| {
-            let mut outcome = outcome_of(seed, &[3, 7]);
-            outcome.tolerated_violations.extend((seed == 7).then(|| violation_of("order")));
+        let summary = search(0, 200_000, 2, |seed| {
+            let mut outcome = outcome_of(seed, &[3, 5, 7]);
+            outcome.tolerated_violations.extend([1, 7].contains(&seed).then(|| violation_of("order")));
             outcome
         });
 
-        assert_eq!((summary.histories, summary.find_failure(100_000).is_none()), (100_000, true));
-        assert_eq!(summary.count_by_invariant(), [("order", 1), ("succession", 2)].into());
-        assert_eq!(summary.find_failure(50_000).map(|failure| (failure.seed, failure.is_listed)), Some((3, true)));
+        assert_eq!((summary.histories, summary.find_failure(200_000).is_none()), (200_000, true));
+        assert_eq!(summary.count_by_invariant(), [("order", 2), ("succession", 3)].into());
+        assert_eq!(summary.find_failure(199_999).map(|failure| (failure.seed, failure.is_listed)), Some((3, true)));
     }
 
     #[test]
