@@ -27,7 +27,7 @@ process.on('message', async ({ isLocked }) => {
   const from = performance.now()
   const answer = await (isLocked ? sellInTurn() : sell()).catch((error) => ({
     sold: 0,
-    failure: error.detail ?? String(error),
+    failure: `${error.name}: ${error.detail ?? error.message}`,
   }))
   process.send({ ...answer, ms: performance.now() - from })
 })
