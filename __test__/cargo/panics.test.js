@@ -43,9 +43,9 @@ describe('a panic in native code', () => {
       for (const warning of seen.warnings)
         assert.match(warning, new RegExp(`^QUORLOCK_INTERNAL .*on purpose, in ${location}`))
 
-      for (const { code, message } of seen.calls) {
+      for (const { code, detail } of seen.calls) {
         assert.equal(code, CLOSED)
-        assert.match(message, /^could not lock ".*": a bug in quorlock has stopped this Redlock\. Create a new one/)
+        assert.match(detail, /^could not lock ".*": a bug in quorlock has stopped this Redlock\. Create a new one/)
       }
       assert.deepEqual(
         [seen.reasons, seen.isHeld],

@@ -41,12 +41,12 @@ for (const [entry, folders] of Object.entries({
   quorlock: [
     '.',
     'dist',
-    ...inDist('admin calls engine errors events fallback lock options runtime storage'),
+    ...inDist('admin calls engine-client errors events fallback lock options runtime storage'),
     'native',
   ],
   'quorlock/metrics': inDist('errors metrics runtime'),
   'quorlock/nestjs/metrics': inDist('errors metrics nestjs nestjs/metrics runtime'),
-  'quorlock/postgres': inDist('calls engine errors events lock options postgres runtime storage'),
+  'quorlock/postgres': inDist('calls engine-client errors events lock options postgres runtime storage'),
 })) {
   test(`requiring ${entry} loads no other package, and only the parts of quorlock that it needs`, () => {
     assert.deepEqual(loadedBy(`require('${entry}')`), { folders, packages: [] })
