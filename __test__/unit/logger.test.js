@@ -98,3 +98,16 @@ test('a try-lock is logged if a shutdown drops it, but not if its key is busy', 
   await tryBoth()
   assert.deepEqual(takeLines().sort(), ['a call: a', 'a call: b'])
 })
+
+test('a try-lock is logged if it fails in an outage, but not if it is refused', async (t) => {
+  const { redlock, takeLines } = await setUp(t)
+  assert.equal(await redlock.tryAcquire('a', 5000, { wait: 0 }), null)
+  assert.equal(await redlock.tryWithLock('b', 5000, assert.fail, { wait: 0 }), undefined)
+  assert.deepEqual(takeLines(), [])
+
+  await redlock.failNodes(3)
+  await assert.rejects(redlock.tryAcquire('c', 5000), QuorumUnavailableError)
+  await assert.rejects(redlock.tryWithLock('d', 5000, assert.fail, { wait: 0 }), QuorumUnavailableError)
+  await redlock.advance(10_000)
+  assert.deepEqual(takeLines(), ['a call: c', 'a call: d'])
+})

@@ -44,15 +44,15 @@ export function reportFailure(
   trace: AcquireTrace | null,
   error: unknown,
 ): void {
-  const isExpected = expectsContention(request.method)
+  const isSkipped = expectsContention(request.method) && isContention(error)
   const abortReason = request.signal?.reason
 
   if (abortReason instanceof ServedByBatch) trace?.granted(abortReason.lock)
-  else if (isExpected && isContention(error)) trace?.skipped(error.attempts, getHolderId(error))
+  else if (isSkipped) trace?.skipped(error.attempts, getHolderId(error))
   else trace?.failed(error, request.signal)
 
   const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError
   // A shutdown is the ordinary end of a candidate's wait, and no work is dropped with it.
   const isCutOff = error instanceof RedlockClosedError && !request.isLeadership
-  if ((isRefusal && !isExpected) || isCutOff) emitter.reportFailure(error)
+  if ((isRefusal && !isSkipped) || isCutOff) emitter.reportFailure(error)
 }
