@@ -5,6 +5,7 @@
 
 const { test } = require('node:test')
 const assert = require('node:assert/strict')
+const { setTimeout: sleep } = require('node:timers/promises')
 const { lockByHand, startCluster } = require('./fault')
 const {
   connectAllNodes,
@@ -83,6 +84,7 @@ const IMPATIENT_CALLS = {
   'createLock().tryAcquire()': (redlock, key) => redlock.createLock(key, { ttl: TTL }).tryAcquire(),
   'acquire() with wait: 0': (redlock, key) => redlock.acquire(key, TTL, { wait: 0 }),
   'acquire() with a short wait': (redlock, key) => redlock.acquire(key, TTL, { wait: 1 }),
+  'acquire() with a wait of a few round trips': (redlock, key) => redlock.acquire(key, TTL, { wait: 50 }),
   'withLock() with wait: 0': (redlock, key) => redlock.withLock(key, TTL, () => true, { wait: 0, holdForTtl: true }),
   'batch() with wait: 0': (redlock, key) => redlock.batch(key, TTL, () => [true], { wait: 0, holdForTtl: true })(),
 }
@@ -146,9 +148,9 @@ test('while the votes stay split', { concurrency: true }, async (t) => {
       assert.equal(await redlock.tryAcquire(key, TTL, { retryCount: 0 }), null)
     }),
 
-    t.test('a call with time to wait ends with its wait, as contended', async () => {
+    t.test('a wait that ends without a holder in sight does not report one', async () => {
       const key = await splitVotes(cluster, uniqueKey())
-      await assert.rejects(redlock.acquire(key, TTL, { wait: 500 }), LockContendedError)
+      await assert.rejects(redlock.acquire(key, TTL, { wait: 500 }), isUndecided)
     }),
 
     t.test('a try-lock in a fallback does not skip its work either', async (t) => {
@@ -197,4 +199,58 @@ test('tryAcquire() tries again if its grant has expired while the event loop was
   const trying = redlock.tryAcquire(uniqueKey(), 100)
   blockEventLoop(200)
   assert.notEqual(await trying, null)
+})
+
+test('a stream of try-locks does not multiply its attempts while the votes stay split', async (t) => {
+  const cluster = await startCluster(t)
+  const redlock = await connectAllNodes(t, cluster.urls)
+  const key = await splitVotes(cluster, uniqueKey())
+  const countAttempts = async () => {
+    const stats = await cluster.servers[0].command('INFO', 'commandstats')
+    return Number(/cmdstat_pttl:calls=(\d+)/.exec(stats)?.[1] ?? 0)
+  }
+
+  const calls = []
+  while (calls.length < 200) {
+    calls.push(getOutcome(redlock.tryAcquire(key, TTL, { wait: 0 })))
+    await sleep(2)
+  }
+  assert.deepEqual(new Set(await Promise.all(calls)), new Set(['unknown']))
+
+  const attempts = await countAttempts()
+  assert.ok(attempts > 0 && attempts < 2 * calls.length, `${attempts} attempts`)
+  const { contended, timedOut } = redlock.stats()
+  assert.deepEqual({ contended, timedOut }, { contended: calls.length, timedOut: calls.length })
+})
+
+test('calls that are aborted beside a try-lock in overtime do not end it', async (t) => {
+  const cluster = await startCluster(t)
+  const redlock = await connectAllNodes(t, cluster.urls)
+  const busy = await redlock.acquire(uniqueKey(), TTL)
+  const keys = Array.from({ length: 50 }, () => uniqueKey())
+  await Promise.all(keys.map((key) => lockByHand(cluster.servers.slice(0, 2), key)))
+  await cluster.servers[0].stop()
+  await waitFor(() => redlock.stats().nodes[0].state === 'down')
+
+  const tries = keys.map((key) => redlock.tryAcquire(key, TTL))
+  for (let round = 0; round < 5; round += 1) {
+    const client = new AbortController()
+    const waiters = keys.map(() => redlock.acquire(busy.key, TTL, { signal: client.signal }))
+    await new Promise(setImmediate)
+    blockEventLoop(15)
+    client.abort()
+    await Promise.allSettled(waiters)
+  }
+
+  assert.deepEqual(await Promise.all(tries), Array(keys.length).fill(null))
+})
+
+test('a waiter reports a busy key although an ACL keeps the nodes from naming its holder', async (t) => {
+  const cluster = await startCluster(t)
+  const key = uniqueKey()
+  await lockByHand(cluster.servers, key)
+  await Promise.all(cluster.servers.map((server) => server.command('ACL', 'SETUSER', 'default', '-getrange')))
+
+  const redlock = await connectAllNodes(t, cluster.urls)
+  await assert.rejects(redlock.acquire(key, TTL, { wait: 100 }), LockContendedError)
 })

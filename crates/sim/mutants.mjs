@@ -516,7 +516,11 @@ export const mutants = {
   ],
   GivesUpSilently: [
     'A waiter that gives up just as it is notified does not pass the notification on.',
-    ['acquire/remote_wait.rs', 'self.notify_heads(context, params, handle, Some(call));', ''],
+    [
+      'acquire/remote_wait.rs',
+      'self.notify_heads(context, params, handle, (!params.retry.wait.is_zero()).then_some(call));',
+      '',
+    ],
     ['engine/notifications.rs', 'self.context.pending.notify(task);', ''],
   ],
   NotifiedWaiterUnwatched: [
@@ -721,8 +725,28 @@ export const mutants = {
     ['redlock/round.rs', 'redemption.is_unreturned_on(context, node)', 'false'],
   ],
   SplitVoteSkips: [
-    'Any refusal makes `tryWithLock` skip its work.',
-    ['acquire/overtime.rs', 'tally.quorum_names_holder(context.quorum())', 'true'],
+    'Any lock that a node names counts as a holder, so a split vote makes all calls skip their work.',
+    ['acquire/verdict.rs', 'self.nodes_agreeing(place, state).len() >= context.quorum()', 'state.agrees_with(state)'],
+  ],
+  OlderReadingRefuses: [
+    'A holder that a quorum has named also refuses the calls that began after the read was sent.',
+    ['queue/sightings.rs', 'self.0 + 1', 'self.0.max(1)'],
+  ],
+  OnePermitRefuses: [
+    'A semaphore counts as full once one of its permits has been seen held.',
+    [
+      'acquire/verdict.rs',
+      'context.local_queues.has_seen_held(&self.queues, self.accepted_evidence())',
+      'context.local_queues.has_seen_permit_held(&self.queues, self.accepted_evidence())',
+    ],
+  ],
+  AttemptTakenForLock: [
+    'A lock on too few nodes counts after 20 ms, although it may be a competing attempt.',
+    ['queue/sightings.rs', 'self.first_seen_at + LASTING_LOCK_AGE', 'self.first_seen_at + LASTING_LOCK_AGE / 55'],
+  ],
+  EachCallRetries: [
+    'After a split vote, each try-lock retries by itself, while new ones arrive.',
+    ['acquire/overtime.rs', 'is_split.then(|| self.contested_group(context.quorum()))', 'None'],
   ],
   UsedTicketStays: [
     'A used ticket is not released, so it stays on a node that has missed the round of the receiver.',
@@ -802,7 +826,7 @@ export const mutants = {
   ],
   ReceiverStopsAtRefusal: [
     'A receiver takes any refusal in a failed round as proof that the ticket is gone.',
-    ['acquire/overtime.rs', 'self.round.is_ticket_gone()', 'self.round.is_ticket_gone() || tally.has_refusal()'],
+    ['acquire/verdict.rs', 'self.round.is_ticket_gone()', 'self.round.is_ticket_gone() || tally.has_refusal()'],
   ],
 }
 

@@ -119,9 +119,9 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * For work that a change triggers, such as rebuilding a cache, use `withLock` instead, because the holder may have
    * read its data before that change.
    *
-   * The work is only skipped when a quorum of the nodes names the same holder, since otherwise nobody might be doing
-   * it. After a split vote or during an outage, the call keeps trying for the instance's `wait` (6,550 ms if that is
-   * unset or infinite), and for at least a second.
+   * The work is only skipped if this process holds the lock or a quorum of the nodes names its holder, since otherwise
+   * nobody might be doing it. After a split vote or during an outage, the call keeps trying for the instance's `wait`
+   * (6,550 ms if that is unset or infinite), and for at least a second.
    *
    * A call that arrives after the release finds the lock free and repeats the work. To prevent that, add
    * `holdForTtl: true`.

@@ -14,7 +14,7 @@ import type { Emitter } from '../events/emitter'
 import type { ReleaseOutcome } from '../lock/lease'
 import { Refusal } from '../lock/source'
 import { warnOfSuspiciousKey } from '../lock/suspicious-key'
-import type { LockRequest } from '../options/request'
+import { expectsContention, type LockRequest } from '../options/request'
 import type { RetryPolicy } from '../options/retry'
 import type { Settings } from '../options/settings'
 import { getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
@@ -42,7 +42,6 @@ import { watchExit } from './exit'
 import { awaitInspections, type PendingInspection } from './health-check'
 import { NativeLease, type NativeLeaseIssuer } from './native-lease'
 import { createReportHandler, NodeAnnouncer, type NodeListener, type Report } from './node-reports'
-import { getNextStage, getOvertime, isStillBlocked } from './overtime'
 import type { RedisSource } from './redis-source'
 import { createPromise } from './resolvers'
 import { Slots } from './slots'
@@ -83,8 +82,6 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   readonly #handleReport: (report: Report) => void
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
-  /** How many stages of overtime the engine has counted as timed out, although their calls went on. */
-  #continuedCount = 0
 
   constructor(settings: Settings, emitter: Emitter, nodeListener: NodeListener = new NodeAnnouncer(emitter)) {
     const { native, completionQueue } = openCompletionQueue()
@@ -172,11 +169,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   }
 
   stats(): Stats {
-    if (this.#finalStats !== null) return this.#finalStats
-
-    const stats = decodeStats(this.#nativeClient.stats(), this)
-    stats.timedOut -= this.#continuedCount
-    return stats
+    return this.#finalStats ?? decodeStats(this.#nativeClient.stats(), this)
   }
 
   heldLocks(): HeldLock[] {
@@ -212,26 +205,22 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   #sendAcquire(kind: CallKind, request: LockRequest): number {
     const { key, keys, ttl, retry, renew, guardedTtl, isLeadership, holdOptions } = request
     const { holdForTtl, shared, limit, maxHold, ticket } = holdOptions
-    const overtime = request.needsVerdict ? getOvertime(request, this.settings) : undefined
     const flags =
       (renew ? AcquireFlag.Renew : 0) +
       (kind === 'try' ? AcquireFlag.NoWait : 0) +
       (holdForTtl ? AcquireFlag.HoldForTtl : 0) +
-      (shared ? AcquireFlag.Shared : 0)
+      (shared ? AcquireFlag.Shared : 0) +
+      toKindFlags(request)
 
     const needsConfig = limit > 1 || maxHold !== undefined || ticket !== undefined || guardedTtl !== undefined
     if (typeof key === 'string' && !needsConfig && (retry === null || isPlainWait(retry, this.settings.retry))) {
-      if (overtime === undefined) return this.#native.acquire(this.#id, key, ttl, flags, retry?.wait)
-
-      const { undecided, outage } = overtime
-      return this.#native.acquireWithOvertime(this.#id, key, ttl, flags, retry?.wait, undecided, outage)
+      return this.#native.acquire(this.#id, key, ttl, flags, retry?.wait)
     }
 
     // The addon treats an undefined property as an absent one.
     const config = {
       limit,
       maxHold,
-      overtime,
       guardedTtl,
       isLeadership,
       ticket: ticket && toTicketConfig(ticket),
@@ -377,6 +366,11 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   // -- Completions
 
+  /**
+   * Handles one completion of a batch. No call may be sent from here: the engine has already freed the slots of the
+   * batch's later completions, so the call could get such a slot, and with it that completion. Whatever may make a
+   * call, as user code may, has to wait for a promise or for `afterBatch`.
+   */
   dispatch(fields: Int32Array, offset: number): void {
     const slot = fields[offset + Field.Slot] as number
     const kind = fields[offset + Field.Kind] as RecordKind
@@ -392,6 +386,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
         this.#handleUnconfirmedTransfer(slot)
         break
       case RecordKind.Contended:
+        this.#finishCall(slot, kind, takeDetail(this.#nativeClient, slot, this.#slots.calls.get(slot)?.kind === 'try'))
+        break
       case RecordKind.Unavailable:
       case RecordKind.TimedOut:
       case RecordKind.Undecided:
@@ -456,30 +452,6 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     if (call === undefined || call.abandoned) return
 
     stopListeningForAbort(call)
-    const { request } = call
-    const earlierAttempts = request?.earlierStages?.attempts ?? 0
-    const total = earlierAttempts === 0 ? detail : { ...detail, attempts: earlierAttempts + detail.attempts }
-
-    const lacksVerdict = kind === RecordKind.Undecided || kind === RecordKind.TimedOut
-    if (lacksVerdict && request !== null && !detail.foreign) this.#finishStage(call, request, kind, total)
-    else this.#settleCall(call, kind, total)
-  }
-
-  /** Handles a call that has ended without a verdict, and may have a further stage of overtime. */
-  #finishStage(call: Call, request: LockRequest, kind: FailureKind, detail: binding.CallDetail): void {
-    const nextStage = getNextStage(request, this.settings, detail)
-
-    if (isStillBlocked(request, this.settings, detail)) {
-      this.#settleCall(call, RecordKind.Contended, detail)
-    } else if (nextStage === null) {
-      this.#settleCall(call, kind, detail)
-    } else {
-      this.#continuedCount += 1
-      call.resolve(this.#requestLock(call.kind === 'try' ? 'try' : 'acquire', nextStage))
-    }
-  }
-
-  #settleCall(call: Call, kind: FailureKind | QueryResultKind, detail: binding.CallDetail): void {
     if (kind === RecordKind.Contended && call.kind === 'try' && !detail.foreign) {
       call.resolve(new Refusal(detail.attempts, decodeHolder(detail.holder, this.isInMemory)?.holder))
     } else if (kind === RecordKind.Connected) {
@@ -647,6 +619,15 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       warnInternal('calls could not be sent', error)
     }
   }
+}
+
+/** Tells the engine which kind of call it has, from which it derives what counts as a busy key, and how long to try. */
+function toKindFlags({ method, hasOwnWait, needsVerdict }: LockRequest): number {
+  if (!needsVerdict) return AcquireFlag.SingleAttempt
+  if (!expectsContention(method)) return 0
+
+  const kind = method === 'tryWithLock' ? AcquireFlag.TryWithLock : AcquireFlag.TryAcquire
+  return kind + (hasOwnWait ? AcquireFlag.OwnWait : 0)
 }
 
 /** Whether a call's policy consists of nothing but its `wait` and the delays of its instance. */

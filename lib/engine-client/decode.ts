@@ -75,10 +75,12 @@ export const NO_DETAIL: binding.CallDetail = {
  * or an inspection, so it must be called even if the call was abandoned.
  *
  * It never throws, so that the call still fails with its own error if the details cannot be read.
+ *
+ * @param isRefusal whether the call is a try-lock that was refused, which has no use for the votes
  */
-export function takeDetail(nativeClient: binding.NativeClient, slot: number): binding.CallDetail {
+export function takeDetail(nativeClient: binding.NativeClient, slot: number, isRefusal = false): binding.CallDetail {
   try {
-    return nativeClient.takeDetail(slot) ?? NO_DETAIL
+    return (isRefusal ? nativeClient.takeRefusal(slot) : nativeClient.takeDetail(slot)) ?? NO_DETAIL
   } catch (error) {
     warnInternal('the details of an answer could not be read', error)
     return NO_DETAIL

@@ -49,7 +49,7 @@ export class NativeLease extends Lease implements ResolverOwner {
   /** The record of the grant starts at `fields[offset]`. Its values are copied, because the buffer is reused. */
   constructor(client: NativeLeaseIssuer, request: LockRequest, fields: Int32Array, offset: number) {
     const token = client.settings.native.fencing ? readToken(fields, offset) : undefined
-    const attempts = (request.earlierStages?.attempts ?? 0) + (fields[offset + Field.Code] as number)
+    const attempts = fields[offset + Field.Code] as number
     super(client, request, fields[offset + Field.Ttl] as number, attempts, token)
 
     this.slot = fields[offset + Field.Slot] as number

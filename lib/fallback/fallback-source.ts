@@ -220,12 +220,12 @@ export class FallbackSource implements LockSource {
    * example, a sharded one cannot lock keys of different groups together.
    */
   #toFallbackRequest(request: LockRequest): LockRequest {
-    const { key, ttl, renew, signal, needsVerdict, holdOptions } = request
+    const { method, key, ttl, renew, signal, needsVerdict, holdOptions } = request
     const options = { wait: this.#getWait(request), renew, shared: holdOptions.shared }
     const parsed = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
 
     const maxHold = this.#fallbackRedlock === undefined ? undefined : holdOptions.maxHold
-    return { ...parsed, signal, needsVerdict, holdOptions: { ...holdOptions, maxHold } }
+    return { ...parsed, method, signal, needsVerdict, holdOptions: { ...holdOptions, maxHold } }
   }
 
   #getWait({ retry }: LockRequest): number {

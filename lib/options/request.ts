@@ -31,13 +31,8 @@ export interface LockRequest extends CommonOptions {
    * case, because the instance's wait is not meant for calls that can do without the lock.
    */
   hasOwnWait: boolean
-  /**
-   * Whether the call may only report contention once a quorum has named a holder. Until then, it retries in overtime.
-   * See {@link needsVerdict}.
-   */
+  /** Whether the engine keeps the call from taking a split vote for a holder. See {@link needsVerdict}. */
   needsVerdict: boolean
-  /** Only once a stage of the overtime has ended without a verdict. See engine-client/overtime.ts. */
-  earlierStages?: { readonly count: number; readonly attempts: number; readonly blockers: readonly string[] }
   /** Only for the claim of a tick: the TTL by which the restart guard judges it, which is that of its job. */
   guardedTtl?: number
   /** Only for the term of a leader, which always has a `maxHold` too. */
@@ -70,9 +65,6 @@ interface CallSettings {
   readonly retry: RetryPolicy
   readonly native?: Pick<ClientConfig, 'fencing'>
 }
-
-/** A `wait` below this may end before competing calls have settled a split vote, which takes a few round trips. */
-const SHORT_WAIT_MS = 50
 
 /** The defaults of `HoldOptions`. This stays unfrozen for copying, because V8 copies frozen objects slowly. */
 const HOLD_DEFAULTS = {
@@ -139,8 +131,7 @@ export function parseRequest(
     keys,
     ttl,
     hasOwnWait,
-    // A call with a ticket gets a verdict on that, for which the engine sets the overtime.
-    needsVerdict: holdOptions.ticket === undefined && needsVerdict(method, hasOwnWait ? retry : null, settings),
+    needsVerdict: needsVerdict(method, hasOwnWait ? retry : null, settings),
     retry,
     signal,
     renew,
@@ -149,18 +140,16 @@ export function parseRequest(
 }
 
 /**
- * Simultaneous calls can split the votes, so that all are refused although the key is free. That must not make a
- * try-lock skip its work, or fail a call whose wait is too short for another attempt. A longer wait settles the split by
- * itself, and overtime would only let its last attempt jump the queue. `retryCount: 0` asks for a single attempt.
+ * Simultaneous calls can split the votes, so that all are refused although the key is free. The engine then tries again,
+ * unless `retryCount: 0` asks for a single attempt. `tryWithLock` ignores that, because it would skip its work.
  *
  * @param ownRetry null unless the call has its own `wait` or `retryCount`
  */
 function needsVerdict(method: LockMethod, ownRetry: RetryPolicy | null, settings: Settings): boolean {
   if (method === 'tryWithLock') return true
-  if (method === 'tryAcquire') return ownRetry?.retries?.count !== 0
 
-  const { wait, retries } = ownRetry ?? settings.retry
-  return wait < SHORT_WAIT_MS && retries?.count !== 0
+  const retry = method === 'tryAcquire' ? ownRetry : (ownRetry ?? settings.retry)
+  return retry?.retries?.count !== 0
 }
 
 /** Whether the lock lasts as long as a callback runs, as opposed to being returned to the caller. */

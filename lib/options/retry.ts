@@ -16,8 +16,8 @@ export interface RetryPolicy {
   readonly retryDelayMax: number
 }
 
-/** A call that needs a verdict keeps retrying for at least this long. */
-const MIN_RETRY_PERIOD_MS = 1000
+/** A try-lock that knows of no holder keeps trying for at least this long. */
+export const MIN_TRY_PERIOD_MS = 1000
 
 export const DEFAULT_RETRY = Object.freeze({
   // Many HTTP routers give up after 30 s, so a call waits a little less than that for other holders.
@@ -74,12 +74,10 @@ export function withWait(request: LockRequest, settings: Settings, wait: number)
 }
 
 /**
- * How long a call that needs a verdict keeps retrying, beyond its own wait, while nobody is known to hold the lock. Such
- * a call would rather do without the lock, so the period is finite even if the instance's `wait` is not.
+ * For how long a try-lock without a wait of its own keeps trying while nobody is known to hold the lock. Such a call
+ * would rather do without the lock, so the period is finite even if the instance's `wait` is not.
  */
-export function getRetryPeriodMs({ hasOwnWait }: LockRequest, { retry: { outageWait, wait } }: Settings): number {
-  if (hasOwnWait) return MIN_RETRY_PERIOD_MS
-
+export function getTryPeriodMs({ outageWait, wait }: RetryPolicy): number {
   const periodMs = outageWait ?? (wait === Infinity ? DEFAULT_RETRY.outageWait : wait)
-  return Math.max(periodMs, MIN_RETRY_PERIOD_MS)
+  return Math.max(periodMs, MIN_TRY_PERIOD_MS)
 }

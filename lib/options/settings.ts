@@ -11,7 +11,7 @@ import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
 import { shareProviders } from './credentials'
 import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes, validateSharded } from './nodes'
 import { assertNoClientPrefix, isRedisClient } from './redis-clients'
-import { DEFAULT_RETRY, type RetryOptions, type RetryPolicy, resolveRetry } from './retry'
+import { DEFAULT_RETRY, getTryPeriodMs, type RetryOptions, type RetryPolicy, resolveRetry } from './retry'
 import {
   allowedOptions,
   OPTIONS,
@@ -92,6 +92,7 @@ export function parseOptions(input: unknown): Settings {
     quorum: values.quorum,
     driftFactor: values.driftFactor,
     retry,
+    tryPeriod: getTryPeriodMs(retry),
     nodeTimeout: values.nodeTimeout,
     connectTimeout: values.connectTimeout,
     maxTtl,

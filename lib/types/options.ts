@@ -217,8 +217,8 @@ export interface AcquireOptions {
    * nodes are too slow to take more attempts at the same time, it also waits for those that are under way or queued
    * before it, which can take many round trips in a burst.
    *
-   * Below 50 ms, a call that is refused although no quorum names a holder, as after a split vote, keeps trying for up
-   * to a second more.
+   * A wait that ends in a split vote, without the key having been seen held, goes on for about a second more. See
+   * docs/guide/waiting.md#try-lock-during-an-outage-or-a-split-vote.
    *
    * @default the instance's `wait`, which is 25000 while others hold the lock, and 6550 while too few nodes can vote
    */
@@ -229,8 +229,8 @@ export interface AcquireOptions {
    * a call that is in a node's queue keeps waiting until its timeout.
    *
    * Without `wait`, this also sets the timeout, to the sum of that many retry delays. For example, 10 delays that start
-   * at 50 ms add up to 6,550 ms. With `0`, any call but `tryWithLock` makes a single attempt, so it can be refused
-   * after a split vote although nobody holds the lock.
+   * at 50 ms add up to 6,550 ms. With `0`, the call makes a single attempt, so it can be refused after a split vote
+   * although nobody holds the lock. Only `tryWithLock` still tries again.
    *
    * @default the instance's `retryCount`, which is unlimited
    */

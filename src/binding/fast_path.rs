@@ -5,13 +5,12 @@
 
 use napi::Result;
 use napi_derive::napi;
-use quorlock_core::{AcquireParams, EngineInput, RetryPolicy};
+use quorlock_core::{EngineInput, RetryPolicy};
 
 use super::detail::to_ms;
 use super::environment::find_client;
 use super::key::KeyText;
-use super::scoped_client::{ScopedClient, to_acquire_params};
-use super::settings::{OvertimeConfig, duration_from_ms};
+use super::settings::duration_from_ms;
 
 /// Starts to acquire one key, and returns the call's slot. `flags` combines values of `AcquireFlag`. Without a `wait`,
 /// the call has the client's retry policy, and with one, only its delays. Durations are in milliseconds.
@@ -24,29 +23,9 @@ pub fn acquire(
     wait: Option<f64>,
 ) -> Result<u32> {
     let client = find_client(client)?;
-    Ok(client.acquire(to_plain_params(&client, &key, ttl, flags, wait)))
-}
-
-/// Like `acquire`, for a call that needs a verdict. The last two arguments are the fields of an `OvertimeConfig`.
-#[napi]
-pub fn acquire_with_overtime(
-    client: u32,
-    #[napi(ts_arg_type = "string")] key: KeyText,
-    ttl: f64,
-    flags: u32,
-    wait: Option<f64>,
-    undecided: f64,
-    outage: f64,
-) -> Result<u32> {
-    let client = find_client(client)?;
-    let overtime = Some(OvertimeConfig { undecided, outage }.into());
-    Ok(client.acquire(AcquireParams { overtime, ..to_plain_params(&client, &key, ttl, flags, wait) }))
-}
-
-fn to_plain_params(client: &ScopedClient, key: &KeyText, ttl: f64, flags: u32, wait: Option<f64>) -> AcquireParams {
     let default = client.retry();
     let retry = wait.map_or(default, |wait| RetryPolicy::new(duration_from_ms(wait), default.delay, default.delay_max));
-    to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, retry)
+    Ok(client.acquire(client.to_acquire_params(client.prefixed_key(key.as_str()), ttl, flags, retry)))
 }
 
 /// Releases the lock in this slot.

@@ -38,6 +38,11 @@ pub(crate) fn is_shared_value(value: &str) -> bool {
     value.strip_suffix(SHARED_VALUE_SUFFIX).is_some_and(is_holder)
 }
 
+/// Whether two values of a key name the same holder. Shared holders do not exclude each other, so they count as one.
+pub(crate) fn is_same_holder(one: &str, other: &str) -> bool {
+    one == other || (is_shared_value(one) && is_shared_value(other))
+}
+
 /// Whether the text is a lock id, optionally followed by the name of a process.
 fn is_holder(text: &str) -> bool {
     let is_lock_id = |word: &str| word.len() == LOCK_ID_HEX_LEN && word.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -9,7 +9,7 @@ pub const MAX_PERMITS: usize = 128;
 /// happens then, every holder occupies a *permit*. Permit 0 is the key itself, and each further permit is an ordinary
 /// lock with a key of its own. Exclusive and shared calls only use permit 0, so they conflict with the semaphore holder
 /// that has this permit, but not with the other holders of the semaphore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LockMode {
     /// The call is the only holder of its keys.
     Exclusive,

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use crate::error::NodeError;
 use crate::fencing::TokenRange;
-use crate::id::{ClientId, LockId, WaiterId};
+use crate::id::{ClientId, LockId, WaiterId, is_same_holder};
 use crate::keys::{KeyMask, Keys};
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
@@ -311,6 +311,16 @@ pub enum KeyState {
     NotALock(NotALockReason),
     /// The key could not be read.
     Error(NodeError),
+}
+
+impl KeyState {
+    /// Whether two nodes agree about a key, apart from its remaining time.
+    pub(crate) fn agrees_with(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Held { value, .. }, Self::Held { value: other, .. }) => is_same_holder(value, other),
+            _ => self == other,
+        }
+    }
 }
 
 /// Why the value under a key cannot be a lock, which is always a string with an expiry.

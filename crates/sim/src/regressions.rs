@@ -34,6 +34,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             latency: Latency {
                 base_us: 500,
                 jitter_us: 1000,
+                between_zones_us: [0; 3],
                 distant_process: None,
                 slow_per_mille: 0,
                 slow_max_us: 0,
@@ -54,6 +55,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             flaky_server: None,
             relies_on_last_copy: false,
             is_one_job: false,
+            is_stream: false,
             forbids_lock_loss: false,
             failure_violates: None,
             minority_outage: None,

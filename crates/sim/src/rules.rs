@@ -82,8 +82,19 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     service(
         "job_runs",
-        "Of several simultaneous calls of `tryWithLock`, one gets the lock and the others skip, even if the votes \
-         are split.",
+        "Of several simultaneous calls with little or no wait, one gets the lock and the others are refused, even if \
+         the votes are split.",
+    ),
+    service(
+        "busy_is_true",
+        "A call is told that its key is busy only if, during that call, its process has held the key, a quorum has \
+         named the holder, or a lock has outlasted a round during a fault. For a semaphore, that goes for every \
+         permit. A waiter that is no try-lock may also go by a queue.",
+    ),
+    service(
+        "no_jam",
+        "In a stream of try-locks for one key from several zones, each call gets the lock or is refused, with at most \
+         one and a half rounds for each call.",
     ),
     service(
         "bounded_wait",

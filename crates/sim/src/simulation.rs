@@ -147,7 +147,7 @@ pub(crate) struct Simulation {
     pub(crate) dead_holders: Vec<DeadHolder>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
-    /// For `no_lost_rounds`: when each round began, by its lock id.
+    /// For `no_lost_rounds` and `no_jam`: when each round began, by its lock id.
     pub(crate) round_starts: BTreeMap<[u8; 16], Time>,
     /// For `progress`: since when each key has been free although a call waits for it.
     pub(crate) idle_since: [Option<Time>; KEYS.len()],
@@ -180,8 +180,10 @@ impl Simulation {
             .collect();
 
         let link_count = plan.processes.len() * plan.config.node_count;
-        let links =
-            (0..link_count).map(|index| Link::new(seed, index as u64, index / plan.config.node_count)).collect();
+        let node_count = plan.config.node_count;
+        let links = (0..link_count)
+            .map(|index| Link::new(seed, index as u64, index / node_count, index % node_count))
+            .collect();
 
         Self {
             now: 0,
@@ -260,6 +262,7 @@ impl Simulation {
             let Some(((at, _), event)) = next else {
                 self.check_no_leaks();
                 self.check_as_good_as_new();
+                self.check_load();
                 return;
             };
 

@@ -39,13 +39,16 @@ impl Acquisition {
 
     /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least
     /// 90 % of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder
-    /// until then.
+    /// until then. A call that can still find out in overtime also gives the nodes the hedge delay, in case its wait is
+    /// merely shorter than a round trip.
     fn has_waited_in_silence(&self, ahead: Option<&Acquisition>, context: &EngineContext) -> bool {
         let age = |since| context.now().saturating_duration_since(since);
+        let min_silence = if self.lacks_holder(context) { context.config().hedge_delay() } else { Duration::ZERO };
+        let min_silence = min_silence.max(age(self.deadlines.began()) * 9 / 10);
         let is_silent = |node: usize| {
             let round_began = ahead.and_then(|ahead| ahead.awaits_vote_since(node));
             let since = earliest([round_began, context.redlock.unanswered_since[node]]);
-            since.is_some_and(|since| age(since) > age(self.deadlines.began()) * 9 / 10)
+            since.is_some_and(|since| age(since) > min_silence)
         };
         let nodes = context.nodes();
         let is_ready = |node| nodes.grant_error(node, context.now()).is_none() && !nodes.is_connecting(node);
@@ -122,12 +125,11 @@ impl Acquisition {
         }
     }
 
-    /// The details for the error of a call that has failed.
-    pub(crate) fn failure_report(&self, context: &EngineContext) -> FailureReport {
+    /// The details for the error of a call that has failed in this way.
+    pub(crate) fn failure_report(&self, context: &EngineContext, kind: AcquireFailure) -> FailureReport {
         let tally = self.tally_to_report(context);
         let config = context.config();
         let now = context.now();
-        let kind = self.failure_kind(context);
 
         let mut votes = report_votes(&tally, now);
         if matches!(kind, AcquireFailure::Contended | AcquireFailure::Undecided) {

@@ -14,7 +14,7 @@
 //!    [admission](crate::queue::admission), which limits the rounds in flight. Usually neither takes any time.
 //! 4. **It runs a [round](crate::redlock::round) of Redlock,** which requests the key from all nodes under a new lock
 //!    id. If a quorum grants the key in time, the call continues at step 7. Otherwise it releases whatever it was
-//!    granted, and reads who holds the key and when it expires. After a [`split_vote`], it may not wait for every node.
+//!    granted, and reads the key's [`holders`] and their expiry. After a [`split_vote`], it may not wait for every node.
 //! 5. **It enqueues itself in the key's [remote queue](crate::queue::remote),** a sorted set on one of the nodes, and
 //!    sleeps.
 //! 6. **It is notified.** When the holder releases the key, the queue's node publishes a notification to the head of
@@ -29,7 +29,8 @@
 //! costs time and fairness, but never mutual exclusion.
 //!
 //! If the call's `wait` ends while it sleeps, it normally runs one last round, and then fails with a report of each
-//! node's vote ([`failure`]). What JavaScript calls `attempts` is the number of rounds.
+//! node's vote ([`failure`]). It needs a [`verdict`] to say that the key is busy, and after a split vote, retries in
+//! [`overtime`] until it has one. What JavaScript calls `attempts` is the number of rounds.
 //!
 //! # Variations
 //!
@@ -41,7 +42,7 @@
 //!   it becomes the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The
 //!   [`intent`] lock keeps shared holders from starving an exclusive waiter.
 //! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
-//! - `tryWithLock` and a call with a [`ticket`] need a verdict, so they retry in [`overtime`] until they have one.
+//! - A call with a [`ticket`] takes its key over from that ticket, and spends its whole wait in overtime.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
 
 mod admission_wait;
@@ -50,13 +51,15 @@ mod deadlines;
 pub(crate) mod failure;
 mod fencing;
 mod grant;
+mod holders;
 mod intent;
-mod overtime;
+pub(crate) mod overtime;
 mod permit;
 mod remote_wait;
 mod shared;
 mod split_vote;
 mod ticket;
+mod verdict;
 mod waiting;
 
 use core::time::Duration;
@@ -65,6 +68,7 @@ use self::backfill::Backfill;
 use self::deadlines::Deadlines;
 use self::fencing::TokenNegotiation;
 use self::grant::Acceptance;
+use self::holders::HolderRead;
 use self::intent::{IntentBypass, IntentLock};
 use self::overtime::OvertimeProgress;
 use self::permit::PermitSearch;
@@ -123,7 +127,7 @@ pub(crate) enum NextAction {
 ///
 /// The diagram shows the common transitions. In addition, a handover leads directly to `Granted`, a shared waiter
 /// returns to `QueuedLocally` to follow a delegate, and a round that has lost its connections leads back to
-/// `AwaitingConnection`. A call in [`overtime`] is `BackingOff` between its attempts.
+/// `AwaitingConnection`. A call in [`overtime`] is `BackingOff` between its attempts, or `Following`.
 #[derive(Clone, Debug, Hash)]
 enum Phase {
     /// The call waits behind another call of this process.
@@ -141,6 +145,8 @@ enum Phase {
     ReadingHolders { since: Instant, deadline: Instant },
     /// The call is between two attempts of its [`overtime`].
     BackingOff { until: Instant },
+    /// The call is in [`overtime`], and leaves the attempts to another call of this process.
+    Following,
     /// The call has the lock in this slot, but JavaScript has not accepted it yet.
     Granted { lock: SlotId },
     /// JavaScript did not accept the lock that was granted at `since`, because its event loop is blocked. The call
@@ -184,6 +190,10 @@ pub(crate) struct Acquisition {
     local_blocker: Option<LocalBlocker>,
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
+    /// A queue has kept the call from a key that is in demand, which is a plain waiter's [`verdict`].
+    pub(crate) is_behind_others: bool,
+    /// `None` until the holders are read for the current round, or the last one.
+    holder_read: Option<HolderRead>,
 
     remote: RemoteWait,
     retries: Retries,
@@ -210,7 +220,10 @@ struct Variations {
 impl Acquisition {
     pub(crate) fn new(mut params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
         ticket::convert_wait_to_overtime(&mut params);
+        Self::with_params(params, client, context)
+    }
 
+    fn with_params(params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
         Self {
             client,
             queues: context.local_queues.add_ref(&params),
@@ -223,6 +236,8 @@ impl Acquisition {
             last_failed_round: None,
             local_blocker: None,
             contended: false,
+            is_behind_others: false,
+            holder_read: None,
             remote: RemoteWait::new(client, context.now()),
             retries: Retries::default(),
             split_wait: SplitWait::default(),
@@ -434,10 +449,8 @@ impl Acquisition {
             Phase::AwaitingAdmission { .. } => self.on_admission_timer(context.common),
             Phase::Sleeping(_) => self.wake(context),
             Phase::BackingOff { .. } => self.end_backoff(context),
-            Phase::ReadingHolders { .. } => {
-                self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.common))
-            }
-            Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
+            Phase::ReadingHolders { .. } => self.on_read_timed_out(context),
+            Phase::Following | Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
         }
     }
 
@@ -451,7 +464,7 @@ impl Acquisition {
             Phase::BackingOff { until } => Some(until),
             Phase::Voting => earliest([Some(self.round.timer()), self.split_wait.cut_at()]),
             Phase::Sleeping(_) => self.sleep_timers().next_at(),
-            Phase::Granted { .. } | Phase::Suspended { .. } => None,
+            Phase::Following | Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
     }
 
@@ -499,6 +512,7 @@ impl Acquisition {
         self.variations.tokens = TokenNegotiation::default();
         self.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
         self.phase = Phase::Voting;
+        self.read_holders_with_round(context);
 
         // The round is lost already if too few nodes can vote.
         self.decide(context)
@@ -556,11 +570,8 @@ impl Acquisition {
         let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else { return };
         tally.record_vote(node, vote);
 
-        // A witness has already been asked, and so has every node in a scan of the permits.
-        if !vote.refused.is_empty() && !self.variations.permits.is_scanning() && !self.is_witness(context.common, node)
-        {
-            let kind = RequestKind::GetHolder { round: self.rounds };
-            context.common.redlock.send_get_holder(node, context.call, kind, &self.keys);
+        if !vote.refused.is_empty() {
+            self.read_late_holders(context, node);
         }
     }
 
@@ -667,14 +678,14 @@ impl Acquisition {
     }
 
     /// Fails the call. If it was refused, it first waits for the holders, so that the error can name them.
-    fn end_last_round(&mut self, context: &CallContext<'_>) -> NextAction {
+    fn end_last_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if !self.was_refused() {
             return self.fail(context.common);
         }
 
         let deadline = context.now() + context.config().round_timeout(self.params.ttl);
         self.phase = Phase::ReadingHolders { since: context.now(), deadline };
-        NextAction::Wait(Some(deadline))
+        if self.has_read_with_round() { self.review_holders(context) } else { NextAction::Wait(Some(deadline)) }
     }
 
     /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
@@ -698,20 +709,6 @@ impl Acquisition {
         self.deadlines.allow_another_round();
         self.phase = Phase::AwaitingConnection { deadline };
         Some(NextAction::Wait(Some(deadline)))
-    }
-
-    /// After a failed round, reads from the nodes who holds the keys.
-    fn read_holders(&mut self, context: &mut CallContext<'_>) {
-        let should_scan = self.begin_permit_scan(context.common);
-        let keys = if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
-        let kind = RequestKind::GetHolder { round: self.rounds };
-        for (node, vote) in self.round.tally().votes().iter().enumerate() {
-            // A node that granted one permit, or has not replied yet, still knows which other permits are free.
-            let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
-            if should_read || self.is_witness(context.common, node) {
-                context.common.redlock.send_get_holder(node, context.call, kind, &keys);
-            }
-        }
     }
 
     /// Saves the tally of the round that has just failed, and tracks whether the failure is part of an outage.

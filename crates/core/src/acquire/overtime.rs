@@ -1,35 +1,69 @@
-//! The part of [`Acquisition`]'s state machine for a call that needs a verdict, and retries until it has one.
+//! The part of [`Acquisition`]'s state machine for a call that has failed without a [`verdict`](super::verdict).
 //!
-//! A refusal alone does not prove that anybody holds the lock. For example, three processes may each get the vote of
-//! one node, and if `tryWithLock` skipped the work in all three, it would never be done. So such a call only reports
-//! contention once a quorum names the same holder, and a call with a [`ticket`](super::ticket) once the ticket is gone.
+//! Such a call goes into [`Overtime`]: it leaves all queues, and makes non-blocking attempts with
+//! exponential backoff and full jitter, until it has the lock, a verdict, or no time left. For a call with a
+//! [`ticket`](super::ticket), the verdict is that the ticket is gone.
 //!
-//! After any other failure, the call goes into [`Overtime`](crate::Overtime): it leaves all queues, and makes
-//! non-blocking attempts with exponential backoff and full jitter.
+//! Attempts split each other's votes, so if each call retried by itself, a stream of them would jam the key. After a split
+//! vote, the calls of a process therefore form a *group*, of which only the first makes attempts, and the others
+//! *follow* it. `engine/overtime.rs` manages the groups.
 
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::deadlines::Deadlines;
 use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase, Variations};
-use crate::api::{AcquireFailure, AcquireParams};
+use crate::api::{AcquireFailure, AcquireParams, LocalBlocker, Overtime};
 use crate::config::RetryPolicy;
 use crate::context::{CallContext, EngineContext};
-use crate::nodes::mask::NodeMask;
-use crate::redlock::tally::Tally;
+use crate::debug_log::log_call;
+use crate::mode::LockMode;
+use crate::redlock::tally::FailedRound;
 use crate::time::Instant;
 
 /// The longest delay between two attempts doubles from the first of these values to the second. The actual delay is
 /// random, so that one of the competing calls soon has the nodes to itself.
 const FIRST_BACKOFF: Duration = Duration::from_millis(4);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// Delays below the round trip would not set the competing calls apart, so the two are at least this many round trips.
+const FIRST_BACKOFF_ROUND_TRIPS: u32 = 2;
+const MAX_BACKOFF_ROUND_TRIPS: u32 = 4;
+/// Among distant nodes, a second is too short to settle a split vote. The overtime then lasts for this many round trips,
+/// up to a limit.
+const OVERTIME_ROUND_TRIPS: u32 = 100;
+const MAX_STRETCHED_OVERTIME: Duration = Duration::from_secs(5);
+
+/// What the calls of a group have in common: the key whose votes are split, and the mode in which they want it.
+pub(crate) type GroupId = (Arc<str>, LockMode);
 
 /// How far a call is into its overtime.
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub(super) struct OvertimeProgress {
     began: Instant,
     /// Since when all attempts have found too few nodes available.
     outage_since: Option<Instant>,
     backoff: Duration,
+    group: Option<GroupId>,
+}
+
+impl OvertimeProgress {
+    fn new(began: Instant) -> Self {
+        Self { began, outage_since: None, backoff: FIRST_BACKOFF, group: None }
+    }
+}
+
+/// How a group goes on if its first call ends without a verdict, so that the next does not start the backoff afresh.
+#[derive(Clone, Copy)]
+pub(crate) struct Pace {
+    backoff: Duration,
+    next_attempt_at: Option<Instant>,
+}
+
+/// What the followers of a call learn from one of its attempts, beside the sightings.
+pub(crate) struct Attempt {
+    began: Instant,
+    /// Its last round, if that has failed and was for the group's key alone.
+    failed_round: Option<FailedRound>,
 }
 
 impl Acquisition {
@@ -38,101 +72,181 @@ impl Acquisition {
         let overtime = self.params.overtime?;
         let is_outage = match failure {
             AcquireFailure::Contended => return None,
+            // A waiter that has met no rival has had its time, and may have spent it behind too many other calls.
+            AcquireFailure::TimedOut if self.is_plain_waiter() => return None,
             AcquireFailure::Unavailable => true,
             AcquireFailure::TimedOut | AcquireFailure::Undecided => false,
         };
 
         let now = context.now();
         let wait_end = self.wait_end_before_overtime(now);
-        let first = OvertimeProgress { began: wait_end, outage_since: None, backoff: FIRST_BACKOFF };
-        let mut progress = self.variations.overtime.unwrap_or(first);
+        let mut progress = self.variations.overtime.clone().unwrap_or(OvertimeProgress::new(wait_end));
         progress.outage_since = is_outage.then(|| progress.outage_since.unwrap_or(wait_end));
+        let is_split = failure == AcquireFailure::Undecided && self.needs_holder();
+        progress.group = is_split.then(|| self.contested_group(context.quorum()));
 
-        let end = progress.began + overtime.undecided;
+        let end = progress.began + if is_split { split_overtime(context.common, overtime) } else { overtime.undecided };
         let deadline = progress.outage_since.map_or(end, |since| end.min(since + overtime.outage));
         // An attempt that was cut short has counted on another one, even if it has taken long to read the holders.
-        if now >= deadline && self.split_wait.cut_at().is_none() {
+        let was_cut_short = self.split_wait.cut_at().is_some();
+        let awaits_lasting_lock = is_split && self.awaits_lasting_lock(context.common, end, self.deadlines.began());
+        if now >= deadline && !was_cut_short && !awaits_lasting_lock {
             return None;
         }
 
-        let until = (now + context.random_between(MIN_RETRY_DELAY, progress.backoff)).min(deadline);
-        progress.backoff = (2 * progress.backoff).min(MAX_BACKOFF);
         let params = AcquireParams { retry: RetryPolicy::NO_WAIT, ..self.params.clone() };
-        Some(Self {
-            phase: Phase::BackingOff { until },
+        let mut next = Self {
             variations: Variations { overtime: Some(progress), ..Variations::default() },
             rounds: self.rounds,
             contended: self.contended,
             split_wait: self.split_wait.for_next_attempt(),
-            ..Self::new(params, self.client, context.common)
-        })
+            ..Self::with_params(params, self.client, context.common)
+        };
+        next.queues.number = self.queues.number;
+        next.back_off(context, (!awaits_lasting_lock).then_some(deadline));
+        Some(next)
+    }
+
+    /// Waits for the next attempt, which begins by the `deadline` at the latest.
+    fn back_off(&mut self, context: &mut CallContext<'_>, deadline: Option<Instant>) {
+        let Some(progress) = &mut self.variations.overtime else { return };
+
+        let round_trip = if progress.group.is_some() { round_trip(context.common) } else { Duration::ZERO };
+        let backoff = progress.backoff.max(FIRST_BACKOFF_ROUND_TRIPS * round_trip);
+        progress.backoff = (2 * backoff).min(MAX_BACKOFF.max(MAX_BACKOFF_ROUND_TRIPS * round_trip));
+
+        let until = context.now() + context.random_between(MIN_RETRY_DELAY, backoff);
+        self.phase = Phase::BackingOff { until: deadline.map_or(until, |deadline| deadline.min(until)) };
     }
 
     /// When the call's own wait has ended, if its present attempt ends `at` that time.
     fn wait_end_before_overtime(&self, at: Instant) -> Instant {
-        if self.is_blocking() { at } else { self.deadlines.began() }
+        self.deadlines.wait_end().map_or(self.deadlines.began(), |wait_end| wait_end.min(at))
     }
 
-    /// Whether the call gets another attempt if the present one ends `at` that time, without a verdict.
-    pub(super) fn has_overtime_left(&self, at: Instant) -> bool {
-        let began = self.variations.overtime.map_or(self.wait_end_before_overtime(at), |progress| progress.began);
-        self.params.overtime.is_some_and(|overtime| at < began + overtime.undecided)
+    /// When the overtime ends, if the present attempt ends in a split vote `at` that time.
+    fn overtime_end(&self, context: &EngineContext, at: Instant) -> Option<Instant> {
+        let progress = self.variations.overtime.as_ref();
+        let began = progress.map_or(self.wait_end_before_overtime(at), |progress| progress.began);
+        let length =
+            |overtime: Overtime| if self.has_ticket() { overtime.undecided } else { split_overtime(context, overtime) };
+        self.params.overtime.map(|overtime| began + length(overtime))
+    }
+
+    /// Whether the call gets another attempt if the present one ends in a split vote `at` that time.
+    pub(super) fn has_overtime_left(&self, context: &EngineContext, at: Instant) -> bool {
+        let ends_with_wait = self.is_blocking() && !self.lacks_holder(context);
+        !ends_with_wait && self.overtime_end(context, at).is_some_and(|end| at < end)
+    }
+
+    pub(crate) fn is_in_overtime(&self) -> bool {
+        self.variations.overtime.is_some()
     }
 
     pub(super) fn is_backing_off(&self) -> bool {
         matches!(self.phase, Phase::BackingOff { .. })
     }
 
-    pub(super) fn end_backoff(&mut self, context: &mut CallContext<'_>) -> NextAction {
+    pub(crate) fn end_backoff(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.phase = Phase::QueuedLocally;
         self.deadlines = Deadlines::new(context.now(), Duration::ZERO, context.config().connect_timeout);
         self.start(context)
     }
+}
 
-    /// Whether the call may only report contention if a quorum names the holder.
-    pub(super) fn needs_named_holder(&self) -> bool {
-        self.params.overtime.is_some() && !self.has_ticket()
+/// How long a round takes at present. The hedge delay limits this, since a longer one is more likely a stall than distance.
+fn round_trip(context: &EngineContext) -> Duration {
+    let nodes = context.nodes();
+    nodes.quorum_min_rtt().max(nodes.quorum_rtt()).min(context.config().hedge_delay())
+}
+
+/// For how long a call keeps trying while the votes are split.
+fn split_overtime(context: &EngineContext, overtime: Overtime) -> Duration {
+    overtime.undecided.max((OVERTIME_ROUND_TRIPS * round_trip(context)).min(MAX_STRETCHED_OVERTIME))
+}
+
+// Groups.
+
+impl Acquisition {
+    /// The group that the call is in.
+    pub(crate) fn group(&self) -> Option<&GroupId> {
+        self.variations.overtime.as_ref()?.group.as_ref()
     }
 
-    /// Whether the failed round with this `tally` shows that another attempt is pointless.
-    pub(super) fn has_verdict(&self, context: &EngineContext, tally: &Tally) -> bool {
-        if self.has_ticket() {
-            return self.round.is_ticket_gone();
-        }
-        !self.needs_named_holder()
-            || tally.quorum_names_holder(context.quorum())
-            || self.is_blocked_by_non_lock(context, tally)
+    /// Returns the group that the call was in.
+    pub(crate) fn leave_group(&mut self) -> Option<GroupId> {
+        self.variations.overtime.as_mut()?.group.take()
     }
 
-    /// Whether the call asks this node for the holder even without a refusal. The node may be slow or quarantined, and
-    /// still complete the quorum that names the holder.
-    pub(super) fn is_witness(&self, context: &EngineContext, node: usize) -> bool {
-        let tally = self.round.tally();
-        let may_know_holder = tally.has_refusal() && tally.votes()[node].granted.is_empty();
-        self.needs_named_holder() && !self.is_blocking() && may_know_holder && context.nodes().is_reachable(node)
+    /// The group for the first key that has defeated the last round.
+    fn contested_group(&self, quorum: usize) -> GroupId {
+        let blocking_key = self.round.tally().blocking_keys(quorum).iter().next().unwrap_or(0);
+        let key = self.params.keys.iter_arcs().nth(blocking_key).expect("a round has the keys of its call");
+        (key, self.params.mode)
     }
 
-    /// The witnesses that have yet to reply, if the verdict depends on them.
-    pub(super) fn awaited_witnesses(&self, context: &EngineContext, tally: &Tally) -> NodeMask {
-        if self.has_verdict(context, tally) {
-            return NodeMask::default();
-        }
-        tally.nodes(|vote| vote.holders.is_none()).iter().filter(|node| self.is_witness(context, *node)).collect()
+    /// The group that a new call follows instead of making its first attempt, if that group exists. A call for several
+    /// keys has none, because another of its keys may be plainly held.
+    pub(crate) fn group_to_follow(&self) -> Option<GroupId> {
+        let key = self.params.keys.single().filter(|_| self.needs_holder() && !self.is_blocking())?;
+        Some((key.clone(), self.params.mode))
     }
 
-    /// If the nodes that have voted name no holder between them, the call waits for the other witnesses only as long as
-    /// it would for their votes in a [split round](super::split_vote).
-    pub(super) fn limit_wait_for_witnesses(&mut self, context: &EngineContext) {
-        let Phase::ReadingHolders { since, deadline } = self.phase else { return };
-        let Some(tally) = self.failed_tally() else { return };
+    /// Makes the call send nothing, and wait for the attempts of the first call of this `group`.
+    pub(crate) fn follow(&mut self, context: &mut CallContext<'_>, group: GroupId) -> NextAction {
+        log_call!(context.call, &self.params.keys, FollowsAttempts);
 
-        let awaited = self.awaited_witnesses(context, tally);
-        if awaited.is_empty() || !tally.is_split(context.quorum()) || !tally.has_all_holder_reports() {
-            return;
+        let began = self.deadlines.began();
+        self.variations.overtime.get_or_insert(OvertimeProgress::new(began)).group = Some(group);
+        self.contended = true;
+        self.phase = Phase::Following;
+        NextAction::Wait(self.timer())
+    }
+
+    /// Describes the attempt that has just ended, for the call's followers.
+    pub(crate) fn describe_attempt(&self) -> Attempt {
+        let failed_round = self.failed_round().filter(|_| self.params.keys.single().is_some()).cloned();
+        Attempt { began: self.deadlines.began(), failed_round }
+    }
+
+    /// How a follower ends after an attempt that has left the votes split, or has not, or `None` if it goes on.
+    pub(crate) fn judge_by(
+        &self,
+        context: &EngineContext,
+        attempt: &Attempt,
+        is_split: bool,
+    ) -> Option<AcquireFailure> {
+        if !self.lacks_holder(context) {
+            return Some(AcquireFailure::Contended);
         }
 
-        if let Some(deadline) = self.cut_short(context, awaited, since..deadline) {
-            self.phase = Phase::ReadingHolders { since, deadline };
+        let end = self.overtime_end(context, context.now()).filter(|_| is_split)?;
+        let is_over = context.now() >= end && !self.awaits_lasting_lock(context, end, attempt.began);
+        is_over.then_some(AcquireFailure::Undecided)
+    }
+
+    /// Gives a follower that is about to fail the details for its error: a local `blocker`, or the votes on the `attempt`.
+    pub(crate) fn adopt_report(&mut self, blocker: Option<LocalBlocker>, attempt: &Attempt) {
+        self.rounds = self.rounds.max(1);
+        self.last_failed_round = attempt.failed_round.clone().filter(|_| self.params.keys.single().is_some());
+        self.local_blocker = blocker.or(self.last_failed_round.is_none().then_some(LocalBlocker::Waiter));
+    }
+
+    pub(crate) fn pace(&self) -> Pace {
+        let backoff = self.variations.overtime.as_ref().map_or(FIRST_BACKOFF, |progress| progress.backoff);
+        Pace { backoff, next_attempt_at: self.timer().filter(|_| self.is_backing_off()) }
+    }
+
+    /// Makes a follower the first call of its group, which goes on at the `pace` of the previous one.
+    pub(crate) fn lead(&mut self, context: &mut CallContext<'_>, pace: Pace) -> NextAction {
+        if let Some(progress) = &mut self.variations.overtime {
+            progress.backoff = pace.backoff;
         }
+
+        match pace.next_attempt_at {
+            Some(until) => self.phase = Phase::BackingOff { until },
+            None => self.back_off(context, None),
+        }
+        NextAction::Wait(self.timer())
     }
 }

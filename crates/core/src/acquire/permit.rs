@@ -14,7 +14,8 @@
 //!    waiters ahead. Otherwise the call sleeps, and the notification later names the permit that has been released.
 //! 3. **Without a remote queue, it scans.** A call that is non-blocking, or has to poll, reads all permits from the
 //!    nodes after a failed round, and retries at once with one that nobody holds. A polling call does so once for each
-//!    poll. A non-blocking call gets no other chance, so it goes on until it has seen every permit taken.
+//!    poll. A non-blocking call gets no other chance, so it goes on until it has seen every permit taken. If it has
+//!    [overtime](super::overtime), it only tries each free permit once, and leaves the rest to the backoff there.
 //!
 //! What steps 2 and 3 find is only a *hint*, because another process may take the permit first. The round decides.
 
@@ -26,10 +27,10 @@ use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::queue::local::QueueHandle;
 
-/// How often a non-blocking call retries with the same free permit. Once is not enough, because the votes may be split
+/// How often a call without overtime retries with the same free permit. Once is not enough, because the votes may be split
 /// between several calls, which then all give the permit back.
 const MAX_RETRIES_PER_PERMIT: usize = 3;
-/// How often a non-blocking call retries with any [undecided](Availability::Undecided) permit. After a node has failed,
+/// How often such a call retries with any [undecided](Availability::Undecided) permit. After a node has failed,
 /// every permit that is held may look like that, and trying them all would flood the remaining nodes.
 const MAX_UNDECIDED_RETRIES: usize = 3;
 
@@ -40,8 +41,8 @@ pub(super) struct PermitSearch {
     hint: Option<usize>,
     /// The read that followed the last round covers all permits, not only the requested one.
     is_scanning: bool,
-    /// The state of all permits, from each node that has replied to the scan.
-    scan: Vec<Vec<KeyState>>,
+    /// Each node that has replied to the scan, with its state of all permits.
+    scan: Vec<(usize, Vec<KeyState>)>,
     /// The permits with which scans have led to an immediate retry since the last poll.
     retried: Vec<usize>,
     /// How many of those permits were undecided.
@@ -92,14 +93,19 @@ impl PermitSearch {
 
     /// During a scan, records a node's `states` of all permits, and returns only that of the `requested` permit.
     /// Otherwise returns `states` unchanged.
-    pub(super) fn record_scan(&mut self, states: Vec<KeyState>, requested: usize) -> Vec<KeyState> {
+    pub(super) fn record_scan(&mut self, node: usize, states: Vec<KeyState>, requested: usize) -> Vec<KeyState> {
         if !self.is_scanning {
             return states;
         }
 
         let requested_state = states.get(requested).cloned();
-        self.scan.push(states);
+        self.scan.push((node, states));
         requested_state.into_iter().collect()
+    }
+
+    /// What a node has reported about a permit in the scan.
+    pub(super) fn state(&self, node: usize, permit: usize) -> Option<&KeyState> {
+        self.scan.iter().find(|(other, _)| *other == node).and_then(|(_, states)| states.get(permit))
     }
 
     /// Whether the replies to the scan so far show that every permit is taken.
@@ -110,10 +116,15 @@ impl PermitSearch {
     /// For a polling call: makes a free permit the hint, and returns whether the call should retry at once. That is
     /// allowed only once between two polls.
     pub(super) fn pick_between_polls(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
-        self.retried.is_empty() && self.pick(context, queues, Availability::Free)
+        self.retried.is_empty() && self.pick_untried(context, queues)
     }
 
-    /// For a non-blocking call: makes a permit that may be free the hint, and returns whether there is one. Until the
+    /// Makes a free permit the hint that the call has not retried yet, and returns whether there is one.
+    pub(super) fn pick_untried(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle) -> bool {
+        self.pick(context, queues, Availability::Free, 1)
+    }
+
+    /// For a non-blocking call without overtime: makes a permit that may be free the hint, and returns whether there is one. Until the
     /// scan `is_complete`, only a permit that is known to be free will do.
     pub(super) fn pick_until_all_taken(
         &mut self,
@@ -122,19 +133,26 @@ impl PermitSearch {
         is_complete: bool,
     ) -> bool {
         let may_pick_undecided = is_complete && self.undecided_retries < MAX_UNDECIDED_RETRIES;
-        self.pick(context, queues, if may_pick_undecided { Availability::Undecided } else { Availability::Free })
+        let worst = if may_pick_undecided { Availability::Undecided } else { Availability::Free };
+        self.pick(context, queues, worst, MAX_RETRIES_PER_PERMIT)
     }
 
     /// Makes the most promising permit the hint, unless it is less promising than `worst`. Among equals the choice is
     /// random, so that processes which scan at the same time do not all request the same permit.
-    fn pick(&mut self, context: &mut CallContext<'_>, queues: &QueueHandle, worst: Availability) -> bool {
+    fn pick(
+        &mut self,
+        context: &mut CallContext<'_>,
+        queues: &QueueHandle,
+        worst: Availability,
+        max_retries: usize,
+    ) -> bool {
         if self.scan.is_empty() {
             return false;
         }
 
         let retry_count = |permit: usize| self.retried.iter().filter(|retried| **retried == permit).count();
         let mut candidates: Vec<(Availability, usize)> = (0..queues.mode.permit_count())
-            .filter(|permit| retry_count(*permit) < MAX_RETRIES_PER_PERMIT)
+            .filter(|permit| retry_count(*permit) < max_retries)
             .map(|permit| (self.availability(context.common, queues, permit), permit))
             .collect();
 
@@ -149,9 +167,9 @@ impl PermitSearch {
     }
 
     fn availability(&self, context: &EngineContext, queues: &QueueHandle, permit: usize) -> Availability {
-        let states = || self.scan.iter().filter_map(|states| states.get(permit));
+        let states = || self.scan.iter().filter_map(|(_, states)| states.get(permit));
         let has_quorum =
-            |state: &KeyState| states().filter(|other| is_same_holder(state, other)).count() >= context.quorum();
+            |state: &KeyState| states().filter(|other| state.agrees_with(other)).count() >= context.quorum();
 
         if context.local_queues.is_permit_used(queues, permit) {
             Availability::Taken
@@ -201,13 +219,5 @@ impl Acquisition {
         let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
         self.variations.permits.on_round_failed(should_scan);
         should_scan
-    }
-}
-
-/// Whether two nodes agree about a key, apart from its remaining time.
-fn is_same_holder(first: &KeyState, second: &KeyState) -> bool {
-    match (first, second) {
-        (KeyState::Held { value: first, .. }, KeyState::Held { value: second, .. }) => first == second,
-        _ => first == second,
     }
 }

@@ -276,7 +276,8 @@ impl RemoteWait {
         let may_have_grants =
             round.lock().is_some() || round.tally().votes().iter().any(|vote| !vote.granted.is_empty());
         if core::mem::take(&mut self.entries.is_queued) || may_have_grants {
-            self.notify_heads(context, params, handle, Some(call));
+            // A non-blocking call has no entry to remove.
+            self.notify_heads(context, params, handle, (!params.retry.wait.is_zero()).then_some(call));
         }
 
         // The call may also have entries on other nodes, because it uses them all or because the queue has moved. With

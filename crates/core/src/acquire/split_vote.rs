@@ -82,7 +82,7 @@ impl Acquisition {
 
         let cutting_since = self.split_wait.cutting_since.unwrap_or(now);
         let has_cut_for_long = now >= cutting_since + config.round_timeout(self.params.ttl);
-        if cut_at >= wait.end || has_cut_for_long || !self.has_another_attempt(cut_at) {
+        if cut_at >= wait.end || has_cut_for_long || !self.has_another_attempt(context, cut_at) {
             return None;
         }
 
@@ -91,8 +91,8 @@ impl Acquisition {
     }
 
     /// Whether the call is sure to try again if its present attempt fails `at` that time.
-    fn has_another_attempt(&self, at: Instant) -> bool {
+    fn has_another_attempt(&self, context: &EngineContext, at: Instant) -> bool {
         let may_retry = self.is_blocking() && self.retries_left() > 0 && !is_due(self.effective_deadline(), at);
-        may_retry || self.has_overtime_left(at)
+        may_retry || self.has_overtime_left(context, at)
     }
 }

@@ -6,7 +6,7 @@
 //! also happens if three receivers get one vote each: all of them fail, and the key is free.
 
 use super::Acquisition;
-use crate::api::{AcquireParams, Overtime};
+use crate::api::{AcquireParams, CallKind, Overtime};
 use crate::config::RetryPolicy;
 use crate::context::EngineContext;
 use crate::nodes::mask::NodeMask;
@@ -25,7 +25,7 @@ pub(super) fn convert_wait_to_overtime(params: &mut AcquireParams) {
 
     let RetryPolicy { wait, outage_wait, .. } = core::mem::replace(&mut params.retry, RetryPolicy::NO_WAIT);
     let limit = wait.min(ticket.ttl);
-    params.overtime.get_or_insert(Overtime { undecided: limit, outage: outage_wait.min(limit) });
+    params.overtime = Some(Overtime { kind: CallKind::Acquire, undecided: limit, outage: outage_wait.min(limit) });
 }
 
 impl Acquisition {

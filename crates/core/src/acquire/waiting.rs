@@ -1,5 +1,4 @@
-//! The part of [`Acquisition`]'s state machine between two rounds: how long the call sleeps, what it learns about the
-//! holders meanwhile, and what wakes it.
+//! The part of [`Acquisition`]'s state machine between two rounds: how long the call sleeps, and what wakes it.
 
 use core::time::Duration;
 
@@ -7,10 +6,9 @@ use super::remote_wait::{HEAD_CHECK_INTERVAL, next_check};
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
-use crate::prelude::*;
-use crate::protocol::{KeyState, QueueStatus, Reply};
+use crate::protocol::{QueueStatus, Reply};
 use crate::queue::local::parse_permit_key;
-use crate::redlock::tally::{FailedRound, Tally};
+use crate::redlock::tally::Tally;
 use crate::sleep::{SleepTimer, SleepTimers};
 use crate::time::{Instant, is_due};
 
@@ -91,64 +89,8 @@ impl Acquisition {
         timers.fire_by(timer, at)
     }
 
-    /// Handles a node's reply to the read of the holders that followed the given round.
-    pub(crate) fn on_holders(
-        &mut self,
-        context: &mut CallContext<'_>,
-        node: usize,
-        round: u32,
-        states: Vec<KeyState>,
-    ) -> NextAction {
-        if round != self.rounds || !self.is_between_rounds() {
-            return NextAction::Wait(self.timer());
-        }
-
-        if let Some(wait_end) = self.deadlines.wait_end()
-            && self.params.mode.is_exclusive()
-        {
-            self.variations.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
-        }
-
-        let states = self.variations.permits.record_scan(states, self.queues.permit);
-        let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else {
-            return NextAction::Wait(self.timer());
-        };
-        tally.record_holders(node, context.now(), states);
-
-        if let Some(next) = self.retry_free_permit(context, self.has_all_scan_replies()) {
-            return next;
-        }
-        if matches!(self.phase, Phase::ReadingHolders { .. }) && self.knows_holders(context.common) {
-            return self.fail(context.common);
-        }
-
-        self.limit_wait_for_witnesses(context.common);
-        self.update_expiry(context);
-        NextAction::Wait(self.timer())
-    }
-
-    /// Whether enough nodes have reported the holders since the last round.
-    pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
-        let Some(tally) = self.failed_tally() else { return true };
-
-        if !self.awaited_witnesses(context, tally).is_empty() {
-            false
-        } else if !self.params.mode.is_semaphore() {
-            tally.has_all_holder_reports()
-        } else if self.is_blocking() || self.variations.permits.are_all_taken(context, &self.queues) {
-            tally.has_quorum_of_holder_reports(context.quorum())
-        } else {
-            self.has_all_scan_replies()
-        }
-    }
-
-    /// Whether every node that has not failed has replied to the scan of the permits.
-    fn has_all_scan_replies(&self) -> bool {
-        self.failed_tally().is_some_and(|tally| tally.has_quorum_of_holder_reports(tally.votes().len()))
-    }
-
     /// Schedules a retry for when the keys will have expired on a quorum, if that is known.
-    fn update_expiry(&mut self, context: &mut CallContext<'_>) {
+    pub(super) fn update_expiry(&mut self, context: &mut CallContext<'_>) {
         // A limited number of retries has to last for the whole wait. A holder that renews its lock would use them up
         // with expiries that never happen.
         if self.params.retry.limit.is_some() && !self.remote.is_queued() {
@@ -273,6 +215,8 @@ impl Acquisition {
         let has_picked = if self.is_blocking() {
             !is_due(self.effective_deadline(), context.now())
                 && self.variations.permits.pick_between_polls(context, &self.queues)
+        } else if self.needs_holder() {
+            self.variations.permits.pick_untried(context, &self.queues)
         } else {
             self.variations.permits.pick_until_all_taken(context, &self.queues, is_scan_complete)
         };
@@ -404,6 +348,7 @@ impl Acquisition {
     ) -> NextAction {
         self.contended = true;
         self.remote.set_position(ahead);
+        self.note_queue_position(context.common, ahead);
 
         // The node knows no expiry between two holders, or if the key has no TTL. The next holder probably has the same
         // TTL as this call.

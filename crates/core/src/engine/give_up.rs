@@ -8,7 +8,7 @@ use crate::api::{Holder, LocalBlocker, SlotIndex};
 use crate::engine::{Engine, SlotState};
 use crate::held::LocalLease;
 use crate::id::SHARED_VALUE_SUFFIX;
-use crate::keys::Keys;
+use crate::keys::{Keys, MAX_KEYS};
 use crate::platform::Platform;
 use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
@@ -35,21 +35,39 @@ impl Engine {
         let blocker = self.find_local_blocker(call, acquisition);
         let is_held_locally = blocker.as_ref().is_some_and(LocalBlocker::proves_holder);
         let earlier_round = if is_held_locally { None } else { self.find_earlier_round(call, acquisition).cloned() };
+        let is_key_busy = self.is_behind_busy_waiter(call, acquisition);
 
         self.step_acquisition(platform, call, |acquisition, context| {
+            acquisition.is_behind_others |= is_key_busy;
             acquisition.fail_behind(context.common, blocker, earlier_round)
         });
     }
 
+    /// Whether the waiter ahead is known to wait for a busy key. If it has several keys, it may itself be behind such a
+    /// waiter.
+    fn is_behind_busy_waiter(&self, call: SlotId, acquisition: &Acquisition) -> bool {
+        let find_waiter_ahead = |&(call, acquisition): &(SlotId, &Acquisition)| {
+            let blocker = self.context.local_queues.blocker(call, &acquisition.queues)?;
+            let Some(SlotState::Acquiring(ahead)) = self.slots.get(blocker) else { return None };
+            acquisition.is_queued_locally().then_some((blocker, &**ahead))
+        };
+
+        let chain = core::iter::successors(Some((call, acquisition)), find_waiter_ahead);
+        chain.skip(1).take(MAX_KEYS).any(|(_, ahead)| ahead.waits_for_busy_key(&self.context))
+    }
+
     /// The other call of this process that keeps this one from the nodes, if there is one.
-    fn find_local_blocker(&self, call: SlotId, acquisition: &Acquisition) -> Option<LocalBlocker> {
+    pub(super) fn find_local_blocker(&self, call: SlotId, acquisition: &Acquisition) -> Option<LocalBlocker> {
         let local_queues = &self.context.local_queues;
         let blocker = local_queues.blocker(call, &acquisition.queues)?;
 
         if acquisition.params.mode.is_shared() && local_queues.has_writer_behind_readers(&acquisition.queues) {
             return Some(LocalBlocker::Writer);
         }
-        if let Some(lease) = self.find_lease(blocker).filter(|lease| !lease.is_lost()) {
+
+        // For a try-lock, the holder of one permit is not enough.
+        let is_holder_enough = acquisition.is_plain_waiter() || !acquisition.lacks_holder(&self.context);
+        if let Some(lease) = self.find_lease(blocker).filter(|lease| is_holder_enough && !lease.is_lost()) {
             return Some(self.describe_holder(lease, &acquisition.params.keys));
         }
 

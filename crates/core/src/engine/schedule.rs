@@ -149,7 +149,8 @@ impl Engine {
     /// Returns a call whose grant ended before JavaScript accepted it to the front of its local queues. A non-blocking
     /// call does not queue, so it only gives up its permit.
     pub(super) fn requeue_front(&mut self, call: SlotId) {
-        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+        acquisition.forget_sightings(&mut self.context);
 
         if acquisition.is_blocking() {
             self.context.local_queues.push_front(call, &acquisition.queues);

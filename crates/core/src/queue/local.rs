@@ -23,6 +23,7 @@ use crate::key_layout::PERMIT_INFIX;
 use crate::keys::{KeyMask, Keys};
 use crate::mode::{LockMode, MAX_PERMITS};
 use crate::prelude::*;
+use crate::queue::sightings::{CallNumber, Evidence, MinorityLock, Sightings};
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
@@ -52,11 +53,12 @@ struct Permit {
     owner: Option<SlotId>,
     /// Whether `owner` holds the permit, rather than having reserved it.
     is_held: bool,
+    sightings: Sightings,
 }
 
 impl Permit {
     fn new(key: Arc<str>) -> Self {
-        Self { key, owner: None, is_held: false }
+        Self { key, owner: None, is_held: false, sightings: Sightings::default() }
     }
 }
 
@@ -288,6 +290,17 @@ impl LocalQueue {
         runnable.extend(self.eligible_non_shared().iter().map(|(_, call)| call));
     }
 
+    /// Whether the permit has been seen held since the call with this `handle` began, by a lock that is in its way.
+    fn has_seen_held(&self, permit: usize, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
+        let is_reader = handle.mode.is_shared();
+        let Permit { is_held, sightings, .. } = &self.permits[permit];
+        let has_local_readers = permit == 0 && !self.shared_holders.is_empty();
+
+        *is_held
+            || (has_local_readers && !is_reader)
+            || evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, is_reader))
+    }
+
     fn free_permit(&mut self, holder: SlotId, handle: &QueueHandle) {
         if handle.mode.is_shared() {
             self.shared_holders.remove(&holder);
@@ -306,6 +319,8 @@ impl LocalQueue {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct QueueHandle {
     ids: QueueIds,
+    /// Decides which [sightings](crate::queue::sightings) apply to the call.
+    pub(crate) number: CallNumber,
     /// The permit that the call holds or last requested. It is always 0 unless the call is for a semaphore.
     pub(crate) permit: usize,
     pub(crate) mode: LockMode,
@@ -359,6 +374,8 @@ pub(crate) struct LocalQueues {
     push_back_count: u64,
     /// How many waiters have ever been added at the front of their queues.
     push_front_count: u64,
+    /// The number of the call that has begun last.
+    last_call: CallNumber,
 }
 
 // Waiting and holding.
@@ -386,7 +403,7 @@ impl LocalQueues {
             Keys::One(key) => QueueIds::One([add_ref(key.clone())]),
             Keys::Many(_) => QueueIds::Many(keys.iter_arcs().map(add_ref).collect()),
         };
-        QueueHandle { ids, permit: 0, mode: *mode, left: KeyMask::NONE }
+        QueueHandle { ids, number: self.next_call_number(), permit: 0, mode: *mode, left: KeyMask::NONE }
     }
 
     /// Gives back one reference to a queue. An unused queue stays cached for a while, because it has the time slice.
@@ -401,6 +418,7 @@ impl LocalQueues {
         debug_assert!(queue.waiters.is_empty(), "every waiter has a reference to its queue");
         queue.failed_round = None;
         queue.permits.truncate(1);
+        queue.permits[0].sightings = Sightings::default();
         if core::mem::replace(&mut queue.is_listed_idle, true) {
             return;
         }
@@ -562,6 +580,7 @@ impl LocalQueues {
     pub(crate) fn on_released(&mut self, holder: SlotId, handle: &QueueHandle, runnable: &mut Vec<SlotId>) {
         for id in handle.ids() {
             let queue = &mut self.queues[id];
+            queue.permits[handle.permit].sightings.record(Evidence::Holder, self.last_call, !handle.mode.is_shared());
             queue.free_permit(holder, handle);
             queue.collect_successors(handle, runnable);
             self.drop_ref(id);
@@ -638,6 +657,43 @@ impl LocalQueues {
     pub(crate) fn rejoin(&mut self, call: SlotId, handle: &mut QueueHandle) {
         self.insert(call, handle, self.order(call).arrival());
         handle.left = KeyMask::NONE;
+    }
+}
+
+// Sightings, from which `acquire/verdict.rs` concludes that a key is busy.
+
+impl LocalQueues {
+    pub(crate) fn last_call(&self) -> CallNumber {
+        self.last_call
+    }
+
+    pub(crate) fn next_call_number(&mut self) -> CallNumber {
+        self.last_call = self.last_call.next();
+        self.last_call
+    }
+
+    /// The sightings of a permit of the call's key with this index.
+    pub(crate) fn sightings_mut(&mut self, handle: &QueueHandle, key: usize, permit: usize) -> &mut Sightings {
+        let id = handle.ids().nth(key).expect("a call has a queue for each of its keys");
+        &mut self.queues[id].permits[permit].sightings
+    }
+
+    /// Whether one of the call's keys has been seen held since the call began. For a semaphore, that takes every permit.
+    pub(crate) fn has_seen_held(&self, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
+        let permits = || 0..handle.mode.permit_count();
+        handle.ids().any(|id| permits().all(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
+    }
+
+    /// Like [`Self::has_seen_held`], but one permit is enough.
+    pub(crate) fn has_seen_permit_held(&self, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
+        let permits = || 0..handle.mode.permit_count();
+        handle.ids().any(|id| permits().any(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
+    }
+
+    /// The minority locks on all keys and permits of the call.
+    pub(crate) fn minority_locks(&self, handle: &QueueHandle) -> impl Iterator<Item = &MinorityLock> {
+        let permits = handle.ids().flat_map(|id| &self.queues[id].permits[..handle.mode.permit_count()]);
+        permits.flat_map(|permit| permit.sightings.minority_locks())
     }
 }
 

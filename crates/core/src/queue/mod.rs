@@ -22,6 +22,8 @@
 //! The [`time_slice`] connects the two levels. Handovers are fast, but a busy process could go on with them forever, so
 //! when its time slice expires it releases the key, and its next waiter goes to the back of the remote queue.
 //!
+//! A local queue also keeps the [`sightings`] of its key, which say whether a call may be told that the key is busy.
+//!
 //! [`admission`] is a third queue, which is independent of keys: it limits how many rounds the engine has in flight.
 //!
 //! Mutual exclusion between processes depends on none of these queues, because only a quorum of nodes can grant a lock.
@@ -29,4 +31,5 @@
 pub(crate) mod admission;
 pub(crate) mod local;
 pub(crate) mod remote;
+pub(crate) mod sightings;
 pub(crate) mod time_slice;

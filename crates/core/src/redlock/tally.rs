@@ -7,7 +7,6 @@
 use crate::api::AcquireFailure;
 use crate::config::Config;
 use crate::error::{NodeError, NodeErrorKind};
-use crate::id::is_shared_value;
 use crate::keys::KeyMask;
 use crate::nodes::mask::NodeMask;
 use crate::nodes::outage::Outage;
@@ -280,15 +279,10 @@ impl Tally {
         self.count_votes(|vote| vote.holders.is_some()) >= quorum.min(working_count)
     }
 
-    /// Whether a quorum has reported the same holder for one of the keys. Shared holders do not exclude each other, so
-    /// they count as one.
-    pub(crate) fn quorum_names_holder(&self, quorum: usize) -> bool {
-        let is_same = |one: &str, other: &str| one == other || (is_shared_value(one) && is_shared_value(other));
-
-        self.all_keys.iter().any(|key| {
-            let holders = || self.votes.iter().filter_map(|vote| vote.holder(key));
-            holders().any(|holder| holders().filter(|other| is_same(holder, other)).count() >= quorum)
-        })
+    /// Whether a node has replied to the read of the holders with an error for one of the keys.
+    pub(crate) fn has_unreadable_key(&self) -> bool {
+        let is_unreadable = |vote: &TallyEntry, key| matches!(vote.state(key), Some(KeyState::Error(_)));
+        self.votes.iter().any(|vote| self.all_keys.iter().any(|key| is_unreadable(vote, key)))
     }
 
     /// Whether each node that refused a key has also reported who holds the keys.
@@ -344,16 +338,14 @@ impl TallyEntry {
         latest
     }
 
-    /// The value of the lock that holds the key with this index, if the node has reported one.
-    fn holder(&self, key: usize) -> Option<&str> {
-        let (_, states) = self.holders.as_deref()?;
-        if let KeyState::Held { value, .. } = states.get(key)? { Some(value) } else { None }
+    /// What the node has reported about the key with this index.
+    pub(crate) fn state(&self, key: usize) -> Option<&KeyState> {
+        self.holders.as_deref().and_then(|(_, states)| states.get(key))
     }
 
     /// Whether the key with this index holds something that is not a lock.
     fn has_non_lock(&self, key: usize) -> bool {
-        let state = self.holders.as_deref().and_then(|(_, states)| states.get(key));
-        matches!(state, Some(KeyState::NotALock(_)))
+        matches!(self.state(key), Some(KeyState::NotALock(_)))
     }
 }
 

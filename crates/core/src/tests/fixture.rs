@@ -37,6 +37,11 @@ pub(super) fn params(key: &str, ttl: Duration) -> AcquireParams {
     AcquireParams::new(Keys::one(key), ttl, false, retry)
 }
 
+/// A call with `retryCount: 0`, which neither waits for a holder nor retries after a split vote.
+pub(super) fn single_attempt(key: &str, ttl: Duration) -> AcquireParams {
+    AcquireParams { retry: RetryPolicy::NO_WAIT, overtime: None, ..params(key, ttl) }
+}
+
 /// A call that waits for a minute with a backoff of 30 s. If it acquires promptly, that was not due to its backoff.
 pub(super) fn long_wait(key: &str) -> AcquireParams {
     let retry = RetryPolicy::new(ms(60_000), ms(30_000), ms(30_000));

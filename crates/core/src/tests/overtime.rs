@@ -1,16 +1,70 @@
-//! `tryWithLock`, which reports contention only if a quorum names the holder, and otherwise retries in overtime.
+//! Calls report contention only if they have seen their key held, and otherwise retry in overtime.
 
-use super::fixture::{CONTENDED, Fixture, UNAVAILABLE, ms, multi_key, params};
-use crate::{AcquireFailure, AcquireParams, ClientEventKind, EngineInput, LockId, LockMode, Overtime, RetryPolicy};
+use super::fixture::{CONTENDED, Fixture, UNAVAILABLE, ms, multi_key, params, single_attempt};
+use crate::{
+    AcquireFailure, AcquireParams, CallKind, ClientEventKind, EngineInput, LockId, LockMode, Overtime, RetryPolicy,
+    SlotIndex,
+};
 
 const UNDECIDED: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Undecided);
 
 fn try_with_lock() -> AcquireParams {
-    let overtime = Some(Overtime { undecided: ms(1000), outage: ms(400) });
+    let overtime = Some(Overtime { kind: CallKind::TryWithLock, undecided: ms(1000), outage: ms(400) });
     AcquireParams { retry: RetryPolicy::NO_WAIT, overtime, ..params("k", ms(5000)) }
 }
 
+fn try_acquire() -> AcquireParams {
+    AcquireParams { overtime: Some(Overtime::after_wait(CallKind::TryAcquire)), ..try_with_lock() }
+}
+
+fn wait_for(wait_ms: u64) -> AcquireParams {
+    AcquireParams { retry: RetryPolicy::new(ms(wait_ms), ms(50), ms(1000)), ..params("k", ms(5000)) }
+}
+
+const GRANTED: ClientEventKind = ClientEventKind::Granted;
+const SECOND_PERMIT: &str = "k:quorlock:permit:1";
+
 impl Fixture {
+    /// Starts a call whose votes are split on the key `k`, and runs until it is backing off.
+    fn start_leader(&mut self, params: AcquireParams) -> SlotIndex {
+        self.set_holders("k", "ab.");
+        let slot = self.acquire(params);
+        self.settle();
+        slot
+    }
+
+    fn free_key(&mut self, key: &str) {
+        self.nodes.iter_mut().for_each(|node| node.delete(key));
+    }
+
+    /// How each of these calls has ended so far.
+    fn outcomes<const N: usize>(&self, slots: [SlotIndex; N]) -> [Option<ClientEventKind>; N] {
+        slots.map(|slot| self.event_log.iter().find(|(other, _)| *other == slot).map(|(_, kind)| *kind))
+    }
+
+    /// Lets time pass until the engine has requests, and delivers none of them.
+    fn advance_to_attempt(&mut self) {
+        while !self.engine.has_requests(0) {
+            self.advance(ms(1));
+        }
+    }
+
+    /// Lets `span_ms` pass, and returns how many rounds node 0 has seen.
+    fn count_rounds(&mut self, span_ms: u64) -> usize {
+        let mut count = 0;
+        for _ in 0..span_ms {
+            while self.engine.has_requests(0) {
+                let requests = self.take_requests(0);
+                count += requests.iter().filter(|request| request.command.is_acquire()).count();
+                requests.iter().for_each(|request| self.execute(0, request));
+                (1..self.nodes.len()).for_each(|node| self.deliver(node));
+            }
+            self.drain_events();
+            self.advance(ms(1));
+        }
+        count
+    }
+
     /// Each character is the holder of the key on one node, or `.` if the key is free there.
     fn set_holders(&mut self, key: &str, holders: &str) {
         for (node, holder) in holders.char_indices().filter(|(_, holder)| *holder != '.') {
@@ -104,4 +158,315 @@ fn a_call_that_is_cancelled_between_two_attempts_leaves_nothing_behind() {
     fixture.step(EngineInput::Cancel { slot });
     assert_eq!(fixture.run_until_event(slot, ms(0)), ClientEventKind::Cancelled);
     assert_eq!((fixture.engine.waiting(0), fixture.engine.resource_counts()), (0, (0, 0)));
+}
+
+mod locks_on_a_minority {
+    use super::*;
+
+    #[test]
+    fn one_that_may_have_a_quorum_refuses_a_call_once_it_has_outlasted_a_round() {
+        for call in
+            [try_acquire(), wait_for(0), wait_for(300), AcquireParams { mode: LockMode::Shared, ..try_acquire() }]
+        {
+            let mut fixture = Fixture::new(3);
+            fixture.set_holders("k", "a.a");
+            fixture.report_down(2);
+
+            let (outcome, elapsed) = fixture.time_call(call);
+            assert!(outcome == CONTENDED && (1100..=1300).contains(&elapsed), "{outcome:?} after {elapsed} ms");
+        }
+    }
+
+    #[test]
+    fn a_long_wait_has_seen_it_last_and_ends_on_time() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "a.a");
+        fixture.report_down(2);
+        assert_eq!(fixture.time_call(wait_for(3000)), (CONTENDED, 3000));
+    }
+
+    #[test]
+    fn try_with_lock_does_not_skip_its_work_for_it() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "a.a");
+        fixture.report_down(2);
+
+        let other = fixture.acquire(try_acquire());
+        let overtime = Some(Overtime::without_wait(CallKind::TryWithLock, ms(3000)));
+        assert_eq!(fixture.time_call(AcquireParams { overtime, ..try_with_lock() }), (UNDECIDED, 3000));
+        assert_eq!(fixture.outcomes([other]), [Some(CONTENDED)]);
+    }
+
+    #[test]
+    fn one_that_cannot_have_a_quorum_refuses_nobody() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "ab.");
+        let overtime = Some(Overtime::without_wait(CallKind::TryAcquire, ms(3000)));
+        assert_eq!(fixture.time_call(AcquireParams { overtime, ..try_acquire() }), (UNDECIDED, 3000));
+    }
+
+    #[test]
+    fn two_that_both_last_refuse_nobody() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "ab.");
+        fixture.report_down(2);
+        assert_eq!(fixture.time_call(try_acquire()).0, UNDECIDED);
+    }
+
+    /// While a deployment adds a second node, the old processes lock on the first alone.
+    #[test]
+    fn one_that_may_have_the_quorum_of_another_membership_refuses_a_call() {
+        let mut fixture = Fixture::new(2);
+        fixture.set_holders("k", "a.");
+        assert_eq!(fixture.time_call(try_acquire()).0, CONTENDED);
+    }
+
+    #[test]
+    fn a_slow_attempt_of_a_rival_is_none() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "a..");
+        fixture.report_down(2);
+        let slot = fixture.acquire(try_acquire());
+        fixture.run_for(ms(990));
+
+        fixture.free_key("k");
+        assert_eq!(fixture.run_until_event(slot, ms(200)), GRANTED);
+    }
+}
+
+mod semaphores {
+    use super::*;
+
+    fn try_permit() -> AcquireParams {
+        AcquireParams { mode: LockMode::Semaphore(2), ..try_acquire() }
+    }
+
+    #[test]
+    fn a_call_is_refused_only_if_every_permit_is_held() {
+        for (first, second, expected) in
+            [("aaa", "bb.", CONTENDED), ("aaa", "bc.", UNDECIDED), ("ab.", "ccc", UNDECIDED)]
+        {
+            let mut fixture = Fixture::new(3);
+            fixture.set_holders("k", first);
+            fixture.set_holders(SECOND_PERMIT, second);
+
+            // The first permit that a call requests is random.
+            for _ in 0..8 {
+                assert_eq!(fixture.time_call(try_permit()).0, expected, "{first} {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_permit_that_another_local_call_only_tries_is_not_held() {
+        let mut fixture = Fixture::new(3);
+        fixture.hold_lock(try_permit());
+        let [trying, last] = [(); 2].map(|()| fixture.acquire(try_permit()));
+
+        fixture.step(EngineInput::Cancel { slot: trying });
+        assert_eq!(fixture.run_until_event(last, ms(100)), GRANTED);
+    }
+
+    #[test]
+    fn a_grant_refuses_only_the_followers_for_which_no_permit_is_left() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders(SECOND_PERMIT, "cd.");
+        let leader = fixture.start_leader(try_permit());
+        let [second, third] = [(); 2].map(|()| fixture.acquire(try_permit()));
+
+        fixture.free_key("k");
+        fixture.free_key(SECOND_PERMIT);
+        fixture.run_for(ms(100));
+        assert_eq!(fixture.outcomes([leader, second, third]), [GRANTED, GRANTED, CONTENDED].map(Some));
+    }
+}
+
+mod waiters {
+    use super::*;
+
+    #[test]
+    fn a_wait_of_any_length_that_ends_in_a_split_vote_goes_on_in_overtime() {
+        for wait_ms in [1, 50, 2000] {
+            let mut fixture = Fixture::new(3);
+            fixture.set_holders("k", "ab.");
+            let slots = [(); 2].map(|()| fixture.acquire(wait_for(wait_ms)));
+            fixture.run_for(ms(wait_ms + 500));
+
+            fixture.free_key("k");
+            fixture.run_for(ms(200));
+            let outcomes = fixture.outcomes(slots);
+            assert!(
+                outcomes.contains(&Some(GRANTED)) && outcomes.contains(&Some(CONTENDED)),
+                "{wait_ms}: {outcomes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_waiter_that_has_seen_the_key_held_ends_with_its_wait() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "aaa");
+        let slot = fixture.acquire(wait_for(500));
+        fixture.run_for(ms(100));
+
+        fixture.free_key("k");
+        fixture.set_holders("k", "bc.");
+        assert_eq!(fixture.run_until_event(slot, ms(400)), CONTENDED);
+    }
+
+    #[test]
+    fn calls_that_time_out_behind_a_waiter_for_a_busy_key_send_nothing() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "aaa");
+        fixture.acquire(multi_key(&["k"]));
+        fixture.settle();
+
+        let slots = [(); 3].map(|()| fixture.acquire(wait_for(20)));
+        assert_eq!(fixture.count_rounds(21), 0);
+        assert_eq!(fixture.outcomes(slots), [Some(CONTENDED); 3]);
+    }
+
+    #[test]
+    fn a_wait_that_is_shorter_than_the_round_of_the_call_ahead_is_no_outage() {
+        let mut fixture = Fixture::new(3);
+        let slots = [(); 2].map(|()| fixture.acquire(wait_for(10)));
+        fixture.advance(ms(20));
+
+        fixture.run_for(ms(200));
+        assert_eq!(fixture.outcomes(slots), [GRANTED, CONTENDED].map(Some));
+    }
+
+    #[test]
+    fn the_last_round_names_a_holder_that_releases_just_afterwards() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "ab.");
+        let slot =
+            fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(40), ms(1000), ms(1000)), ..wait_for(40) });
+        fixture.settle();
+
+        fixture.set_holders("k", "ccc");
+        fixture.advance(ms(40));
+        (0..3).for_each(|node| fixture.deliver(node));
+        fixture.free_key("k");
+        assert_eq!(fixture.run_until_event(slot, ms(0)), CONTENDED);
+    }
+
+    #[test]
+    fn a_single_attempt_goes_by_the_refusals() {
+        let mut fixture = Fixture::new(3);
+        fixture.start_leader(try_acquire());
+        let slot = fixture.acquire(single_attempt("k", ms(5000)));
+
+        assert_eq!(fixture.run_until_event(slot, ms(0)), CONTENDED);
+        assert_eq!(fixture.take_failure(slot).rounds, 1);
+    }
+}
+
+mod groups {
+    use super::*;
+
+    #[test]
+    fn a_process_retries_at_the_pace_of_one_call_however_many_arrive() {
+        let mut fixture = Fixture::new(3);
+        fixture.start_leader(try_acquire());
+
+        let mut round_count = 0;
+        for _ in 0..3000 {
+            fixture.acquire(try_acquire());
+            round_count += fixture.count_rounds(1);
+        }
+        assert!((15..100).contains(&round_count), "{round_count}");
+        assert!(fixture.event_log.len() > 1700 && fixture.event_log.iter().all(|(_, kind)| *kind == UNDECIDED));
+    }
+
+    #[test]
+    fn a_grant_refuses_the_followers_and_each_call_is_counted_once() {
+        let mut fixture = Fixture::new(3);
+        let leader = fixture.start_leader(try_acquire());
+        let follower = fixture.acquire(try_with_lock());
+        fixture.run_for(ms(100));
+
+        fixture.free_key("k");
+        fixture.run_for(ms(200));
+        assert_eq!(fixture.outcomes([leader, follower]), [GRANTED, CONTENDED].map(Some));
+        assert!(fixture.take_failure(follower).holder.is_some());
+
+        let counters = fixture.engine.counters(0);
+        assert_eq!((counters.acquired, counters.timed_out, counters.contended), (1, 1, 2));
+    }
+
+    #[test]
+    fn a_named_holder_refuses_only_the_followers_that_began_before_the_read() {
+        let mut fixture = Fixture::new(3);
+        let leader = fixture.start_leader(try_acquire());
+        let earlier = fixture.acquire(try_acquire());
+        fixture.set_holders("k", "ccc");
+        fixture.advance_to_attempt();
+
+        // The nodes name the holder, which releases before their replies arrive.
+        let mut replies = Vec::new();
+        for node in 0..3 {
+            for request in fixture.take_requests(node) {
+                replies.push(EngineInput::Reply { node, envelope: fixture.nodes[node].execute(fixture.now, &request) });
+            }
+        }
+        fixture.free_key("k");
+        let later = fixture.acquire(try_acquire());
+        replies.into_iter().for_each(|reply| fixture.step(reply));
+
+        fixture.run_for(ms(1));
+        assert_eq!(fixture.outcomes([leader, earlier, later]), [CONTENDED, CONTENDED, GRANTED].map(Some));
+    }
+
+    #[test]
+    fn readers_are_not_refused_because_another_reader_has_got_the_lock() {
+        let reader = || AcquireParams { mode: LockMode::Shared, ..try_acquire() };
+        let mut fixture = Fixture::new(3);
+        let slots = [fixture.start_leader(reader()), fixture.acquire(reader())];
+
+        fixture.free_key("k");
+        fixture.run_for(ms(100));
+        assert_eq!(fixture.outcomes(slots), [Some(GRANTED); 2]);
+    }
+
+    #[test]
+    fn a_follower_is_not_refused_because_of_another_key_of_its_leader() {
+        let mut fixture = Fixture::new(3);
+        let leader = fixture.start_leader(AcquireParams { keys: multi_key(&["j", "k"]).keys, ..try_acquire() });
+        let follower = fixture.acquire(try_acquire());
+        assert!(!fixture.engine.has_requests(0));
+
+        fixture.free_key("k");
+        fixture.set_holders("j", "ccc");
+        fixture.run_for(ms(100));
+        assert_eq!(fixture.outcomes([leader, follower]), [CONTENDED, GRANTED].map(Some));
+    }
+
+    #[test]
+    fn a_follower_takes_over_from_a_leader_that_is_cancelled() {
+        let mut fixture = Fixture::new(3);
+        let leader = fixture.start_leader(try_acquire());
+        let [second, third] = [(); 2].map(|()| fixture.acquire(try_acquire()));
+
+        fixture.step(EngineInput::Cancel { slot: second });
+        fixture.step(EngineInput::Cancel { slot: leader });
+        fixture.free_key("k");
+        assert_eq!(fixture.run_until_event(third, ms(10)), GRANTED);
+
+        fixture.step(EngineInput::Release { slot: third });
+        fixture.run_for(ms(1));
+        assert_eq!(fixture.engine.resource_counts(), (0, 0));
+    }
+
+    #[test]
+    fn in_an_outage_a_follower_does_not_wait_for_a_leader_that_sits_it_out() {
+        let mut fixture = Fixture::new(3);
+        let leader = fixture.start_leader(try_with_lock());
+        let follower = fixture.acquire(try_acquire());
+
+        (0..2).for_each(|node| fixture.report_down(node));
+        fixture.run_for(ms(10));
+        assert_eq!(fixture.outcomes([leader, follower]), [None, Some(UNAVAILABLE)]);
+        assert_eq!(fixture.take_failure(follower).rounds, 1);
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, ms, params};
+use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, ms, params, single_attempt};
 use crate::key_layout::INTENT_SUFFIX;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, LockMode, LossReason, MAX_NODES,
@@ -303,7 +303,7 @@ fn a_node_that_goes_down_during_a_round_does_not_hide_a_membership_conflict() {
     fixture.settle();
     fixture.nodes[1].set("k", rival_lock(), fixture.now + ms(100_000));
 
-    let slot = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(30_000)) });
+    let slot = fixture.acquire(single_attempt("k", ms(30_000)));
     fixture.deliver(0);
     fixture.deliver(2);
     assert_eq!(fixture.drain_events(), [], "a quorum is not enough while memberships conflict");

@@ -1,9 +1,8 @@
 //! Semaphores: a key never has more holders than its limit, and no call waits while a permit is free for it.
 
-use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params};
+use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params, single_attempt};
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, RetryPolicy,
-    SlotIndex,
+    AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, SlotIndex,
 };
 
 /// A call that waits for one of `limit` permits.
@@ -13,7 +12,7 @@ fn semaphore(limit: usize) -> AcquireParams {
 
 /// A call for one of `limit` permits that never waits.
 fn semaphore_no_wait(limit: usize) -> AcquireParams {
-    AcquireParams { mode: LockMode::from_limit(limit), retry: RetryPolicy::NO_WAIT, ..params("k", ms(5000)) }
+    AcquireParams { mode: LockMode::from_limit(limit), ..single_attempt("k", ms(5000)) }
 }
 
 impl Fixture {

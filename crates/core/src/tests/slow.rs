@@ -8,8 +8,8 @@ use super::fixture::{
 };
 use crate::queue::remote::queue_node;
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Command, Config, EngineInput, Instant, LockId, NodeStatus, Overtime,
-    Platform, ReplyEnvelope, RetryLimit, RetryPolicy, ServerIdentity, SlotIndex,
+    AcquireParams, CallKind, ChannelId, ClientEventKind, Command, Config, EngineInput, Instant, LockId, NodeStatus,
+    Overtime, Platform, ReplyEnvelope, RetryLimit, RetryPolicy, ServerIdentity, SlotIndex,
 };
 
 const GRANTED: ClientEventKind = ClientEventKind::Granted;
@@ -98,7 +98,7 @@ fn with_lock(key: &str, ttl_ms: u64) -> AcquireParams {
 
 /// `tryWithLock` with a `wait` of zero, which leaves it a second of overtime.
 fn try_with_lock(key: &str, ttl_ms: u64) -> AcquireParams {
-    let overtime = Some(Overtime { undecided: ms(1000), outage: ms(1000) });
+    let overtime = Some(Overtime::without_wait(CallKind::TryWithLock, ms(1000)));
     AcquireParams { retry: RetryPolicy::NO_WAIT, overtime, ..params(key, ms(ttl_ms)) }
 }
 

@@ -7,6 +7,7 @@
 //! - [`dead_holders`] checks that a key stays taken while the last write of its holder may be on its way.
 //! - [`answers`] checks that each request gets one answer, and [`renewal`] that renewals stop in time.
 //! - [`error_classes`] checks that "busy" means a rival, and "unavailable" a fault.
+//! - [`verdicts`] checks that a split vote is not taken for a holder, and that retries do not jam a key.
 //! - [`tickets`] checks that a transferred lock reaches one receiver, with nobody in between.
 //! - [`liveness`] checks that waiters make progress, and [`recovery`] that a fault leaves no trace in a process.
 //! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
@@ -21,6 +22,7 @@ pub(crate) mod renewal;
 pub(crate) mod safety;
 pub(crate) mod tickets;
 pub(crate) mod time_slice;
+pub(crate) mod verdicts;
 
 use crate::simulation::Simulation;
 use crate::world::call::{Call, KEYS};

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, Overtime, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
+use quorlock_core::{CallKind, Config, LockMode, Overtime, RestartGuard, RetryPolicy, TOKEN_RANGE_LEN};
 
 use super::faults::{draw_denials_of_info, draw_faults};
 use super::transfers::add_transfers;
@@ -89,6 +89,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         flaky_server: None,
         relies_on_last_copy: false,
         is_one_job: false,
+        is_stream: false,
         forbids_lock_loss: false,
         failure_violates: None,
         minority_outage: None,
@@ -126,7 +127,15 @@ fn draw_latency(rng: &mut Rng) -> Latency {
     let jitter_us = rng.pick(&[0, base_us / 4, base_us * 2]);
     let event_loop_us = rng.pick(&[0, 50, 2000]);
 
-    Latency { base_us, jitter_us, distant_process: None, slow_per_mille, slow_max_us, event_loop_us }
+    Latency {
+        base_us,
+        jitter_us,
+        between_zones_us: [0; 3],
+        distant_process: None,
+        slow_per_mille,
+        slow_max_us,
+        event_loop_us,
+    }
 }
 
 fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: FaultModel) -> Config {
@@ -255,16 +264,24 @@ pub(super) fn draw_op(
         mode: LockMode::Exclusive,
         is_held_for_ttl: false,
         transfer: None,
-        overtime: None,
+        overtime: super::PLAIN_OVERTIME,
     }
 }
 
-/// Turns some calls of some plans into `tryWithLock`.
+/// Turns some calls of some plans into try-locks, or gives them `retryCount: 0` if they do not wait.
 fn draw_overtime(rng: &mut Rng, ops: &mut [Op]) {
     let percent = rng.pick(&[0, 0, 0, 50]);
-    for op in ops.iter_mut().filter(|_| rng.percent(percent)) {
-        let outage = if op.retry.wait.is_zero() { ms(1000) } else { Duration::ZERO };
-        op.overtime = Some(Overtime { undecided: ms(1000), outage });
+    for op in ops {
+        if !rng.percent(percent) {
+            continue;
+        }
+
+        let kind = rng.pick(&[CallKind::TryAcquire, CallKind::TryWithLock]);
+        op.overtime = if op.retry.wait.is_zero() {
+            rng.percent(80).then(|| Overtime::without_wait(kind, ms(1000)))
+        } else {
+            Some(Overtime::after_wait(kind))
+        };
     }
 }
 

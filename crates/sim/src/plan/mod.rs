@@ -11,7 +11,7 @@ pub(crate) mod transfers;
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, Overtime, RestartGuard, RetryPolicy};
+use quorlock_core::{CallKind, Config, LockMode, Overtime, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, Time};
 use crate::rng::Rng;
@@ -75,6 +75,8 @@ pub(crate) struct Plan {
     pub(crate) relies_on_last_copy: bool,
     /// Whether all calls try to run the same job, which one of them must do.
     pub(crate) is_one_job: bool,
+    /// Whether the calls are a stream of try-locks for one key, and enough nodes work for each to get its verdict.
+    pub(crate) is_stream: bool,
     /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
     /// The invariant that any failed call violates. Without one, only the final probes have to succeed.
@@ -193,6 +195,8 @@ pub(crate) struct Comparison {
 pub(crate) struct Latency {
     pub(crate) base_us: u64,
     pub(crate) jitter_us: u64,
+    /// The further delay between zones 0 and 1, 0 and 2, and 1 and 2. Process or node `n` is in zone `n % 3`.
+    pub(crate) between_zones_us: [u64; 3],
     /// If set, the messages of this process always get the whole jitter and those of the others none, so that it loses
     /// every race.
     pub(crate) distant_process: Option<usize>,
@@ -210,11 +214,20 @@ impl Latency {
         self.slow_max_us = 0;
     }
 
+    pub(crate) fn distance_us(&self, process: usize, node: usize) -> u64 {
+        let (from, to) = (process % 3, node % 3);
+        if from == to { 0 } else { self.between_zones_us[from + to - 1] }
+    }
+
     /// Returns the longest round trip without slow messages, rounded up.
     pub(crate) fn round_trip_ms(&self) -> u64 {
-        (self.base_us + self.jitter_us) * 2 / 1000 + 1
+        let distance_us = self.between_zones_us.into_iter().max().unwrap_or(0);
+        (self.base_us + distance_us + self.jitter_us) * 2 / 1000 + 1
     }
 }
+
+/// The overtime of `acquire` and `withLock`.
+pub(crate) const PLAIN_OVERTIME: Option<Overtime> = Some(Overtime::after_wait(CallKind::Acquire));
 
 /// One operation of the workload: a call that acquires a lock, and what the application then does with the lock.
 #[derive(Clone, Debug)]
@@ -226,7 +239,7 @@ pub(crate) struct Op {
     pub(crate) ttl: Duration,
     pub(crate) renew: bool,
     pub(crate) retry: RetryPolicy,
-    /// Set for a call of `tryWithLock`.
+    /// `None` for a call with `retryCount: 0`.
     pub(crate) overtime: Option<Overtime>,
     /// The time from the grant to the end of the holder's work.
     pub(crate) hold_for: Time,

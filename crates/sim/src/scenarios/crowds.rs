@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, Overtime, RetryPolicy};
+use quorlock_core::{CallKind, Config, LockMode, Overtime, RetryPolicy};
 
 use super::{acquire, partition, restart};
 use crate::clock::{MS, SECOND};
-use crate::plan::{Cancel, Fault, FaultKind, Op, Plan};
+use crate::plan::{Cancel, Fault, FaultKind, Op, PLAIN_OVERTIME, Plan};
 use crate::rng::Rng;
 
 /// Up to twelve calls of any kind want the same keys, which nobody holds. The servers are healthy, or too many of them
@@ -37,13 +37,13 @@ pub(super) fn arrive_together(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>,
 
     let draw_call = |rng: &mut Rng| {
         let wait = Duration::from_millis(rng.pick(&[0, 0, 5, 30, 100, 1000]));
-        let period = Duration::from_millis(500);
+        let try_with_lock = Some(Overtime::without_wait(CallKind::TryWithLock, Duration::from_millis(500)));
         Op {
             keys: rng.pick(key_masks),
             mode,
             ttl,
             retry: RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_millis(200)),
-            overtime: rng.percent(20).then_some(Overtime { undecided: period, outage: period }),
+            overtime: if rng.percent(20) { try_with_lock } else { PLAIN_OVERTIME },
             cancel: rng.percent(10).then(|| Cancel::After(rng.below(50 * MS))),
             ..acquire(plan, 0, start + rng.below(span), 20 * MS)
         }

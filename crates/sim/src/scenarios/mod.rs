@@ -25,13 +25,13 @@ use std::time::Duration;
 use quorlock_core::{LockMode, RestartGuard, RetryPolicy};
 
 use crate::clock::{Clock, MS, SECOND, Time};
-use crate::plan::{DataLoss, Fault, FaultKind, FaultModel, Op, PauseLength, Plan};
+use crate::plan::{DataLoss, Fault, FaultKind, FaultModel, Op, PLAIN_OVERTIME, PauseLength, Plan};
 use crate::rng::Rng;
 
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 87 || !is_eligible(plan) {
+    if choice >= 89 || !is_eligible(plan) {
         return;
     }
 
@@ -86,6 +86,8 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         84 | 85 => slow_servers::lock_free_keys(rng, plan, ops, servers),
         86 if rng.percent(50) => several_keys::write_among_shared_carts(rng, plan, ops),
         86 => several_keys::share_carts_among_writers(rng, plan, ops),
+        87 if rng.percent(50) => verdicts::try_hot_key(rng, plan, ops, servers),
+        88 => verdicts::try_lock_on_minority(rng, plan, ops, servers),
         _ => plan.is_scenario = false,
     }
 }
@@ -134,7 +136,7 @@ pub(crate) fn acquire(plan: &Plan, process: usize, at: Time, hold_for: Time) -> 
         mode: LockMode::Exclusive,
         is_held_for_ttl: false,
         transfer: None,
-        overtime: None,
+        overtime: PLAIN_OVERTIME,
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorlock_core::{Config, LockMode, Overtime, RetryPolicy};
+use quorlock_core::{CallKind, Config, LockMode, Overtime, RetryPolicy};
 
 use super::{acquire, allow_long_holds, draw_process};
 use crate::clock::{MS, SECOND, Time};
-use crate::plan::{Fault, FaultKind, Op, Plan, Trigger};
+use crate::plan::{Fault, FaultKind, Op, PLAIN_OVERTIME, Plan, Trigger};
 use crate::rng::Rng;
 
 /// Two locks are held for several ttls while a quorum of servers is slow. Each renewal is still acknowledged long
@@ -60,8 +60,8 @@ pub(super) fn send_burst(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         .collect();
 
     let (retry, overtime) = rng.pick(&[
-        (RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_secs(1)), None),
-        (RetryPolicy::NO_WAIT, Some(Overtime { undecided: wait, outage: wait })),
+        (RetryPolicy::new(wait, Duration::from_millis(50), Duration::from_secs(1)), PLAIN_OVERTIME),
+        (RetryPolicy::NO_WAIT, Some(Overtime::without_wait(CallKind::TryWithLock, wait))),
     ]);
     let process_count = 1 + rng.index(plan.processes.len().min(2));
     let earlier_span = rng.pick(&[MS, 2 * SECOND]);

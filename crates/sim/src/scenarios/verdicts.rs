@@ -1,30 +1,102 @@
-//! Scenarios for the calls that need a verdict: `tryWithLock`, and a call with a ticket.
+//! Scenarios for the calls that need a verdict: those that cannot wait for a split vote to pass, and those with a ticket.
 
 use std::time::Duration;
 
-use quorlock_core::{Overtime, RetryPolicy};
+use quorlock_core::{CallKind, Config, LockMode, Overtime, RetryPolicy};
 
 use super::young_servers::acquire_for;
 use super::{draw_process, draw_servers, partition, restart, synchronize_clocks, use_long_quarantine};
 use crate::clock::{MS, SECOND, Time};
-use crate::plan::{Fault, FaultKind, Op, Plan, Transfer, Trigger};
+use crate::plan::{DataLoss, Fault, FaultKind, Op, PLAIN_OVERTIME, Plan, Transfer, Trigger};
 use crate::rng::Rng;
 
-/// Up to six calls try the same job at the same moment, and their requests overtake each other.
-pub(super) fn split_vote(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+/// For how long a try-lock without a wait keeps trying by default.
+const TRY_PERIOD: Duration = Duration::from_millis(6550);
+
+/// Up to six calls want the same job at the same moment, with little or no wait, and their requests overtake each other.
+pub(crate) fn split_vote(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     use_healthy_servers(rng, plan);
-    plan.processes.resize(4, plan.servers[0].clone());
+    use_zones(rng, plan, 4);
     plan.latency.jitter_us = 2 * plan.latency.base_us;
-    plan.heal_at = 4 * SECOND;
+    plan.heal_at = 5 * SECOND;
     plan.is_one_job = true;
 
-    let overtime = Some(Overtime { undecided: Duration::from_secs(2), outage: Duration::from_secs(2) });
-    let try_job = |process| Op {
-        retry: RetryPolicy::NO_WAIT,
-        overtime,
-        ..acquire_for(plan, process, SECOND, 3 * SECOND, 2 * SECOND)
+    let wait = Duration::from_millis(rng.pick(&[0, 0, 10, 50, 100]));
+    let job = acquire_for(plan, 0, SECOND, 4 * SECOND, 3 * SECOND);
+    let job = if wait.is_zero() {
+        draw_try_lock(rng, job)
+    } else {
+        Op { retry: RetryPolicy { wait, outage_wait: wait, ..job.retry }, ..job }
     };
-    *ops = (0..rng.between(3, 6)).map(|_| try_job(draw_process(rng, plan))).collect();
+    *ops = (0..rng.between(3, 6)).map(|_| Op { process: draw_process(rng, plan), ..job.clone() }).collect();
+}
+
+/// Processes in three zones try one key many times for each round trip, often with one server dead.
+pub(crate) fn try_hot_key(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [dead, ..]: [usize; 3]) {
+    use_long_quarantine(plan);
+    synchronize_clocks(plan);
+    let process_count = rng.pick(&[3, 6, 8]);
+    use_zones(rng, plan, process_count);
+    plan.is_stream = true;
+
+    let interval = plan.latency.round_trip_ms() * MS / rng.pick(&[8, 16]);
+    let call_count = 300;
+    plan.heal_at = 2 * SECOND + call_count * interval;
+    if rng.percent(60) {
+        plan.faults.push(kill(MS, dead, plan.heal_at));
+    }
+
+    let mode = rng.pick(&[LockMode::Exclusive, LockMode::Exclusive, LockMode::Exclusive, LockMode::Semaphore(2)]);
+    plan.has_semaphores = mode.is_semaphore();
+    let call = draw_try_lock(rng, Op { mode, ..acquire_for(plan, 0, 0, 5 * SECOND, 20 * MS) });
+    let draw_call =
+        |_| Op { process: draw_process(rng, plan), at: SECOND + rng.below(call_count * interval), ..call.clone() };
+    *ops = (0..call_count).map(draw_call).collect();
+}
+
+/// A lock is on two servers, and one of them dies. Try-locks of any mode arrive until well after its release.
+pub(crate) fn try_lock_on_minority(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [dead, missed, _]: [usize; 3]) {
+    use_long_quarantine(plan);
+    synchronize_clocks(plan);
+    use_zones(rng, plan, 3);
+    plan.config.fencing = false;
+    plan.has_semaphores = true;
+    plan.has_shared_locks = true;
+    plan.heal_at = 8 * SECOND;
+    plan.faults.push(Fault::at(MS, partition(0, missed, plan.heal_at)));
+    plan.faults.push(Fault::at(MS, partition(1, dead, plan.heal_at)));
+    plan.faults.push(Fault::at(MS, partition(2, dead, plan.heal_at)));
+
+    ops.clear();
+    ops.push(acquire_for(plan, 0, SECOND, 10 * SECOND, 3 * SECOND));
+    for _ in 0..rng.between(2, 12) {
+        let mode = rng.pick(&[LockMode::Exclusive, LockMode::Exclusive, LockMode::Shared, LockMode::Semaphore(2)]);
+        let keys = if mode.is_semaphore() { 1 } else { rng.pick(&[1, 1, 0b11]) };
+        let call = acquire_for(plan, 1 + rng.index(2), SECOND + rng.below(4 * SECOND), 5 * SECOND, 200 * MS);
+        ops.push(draw_try_lock(rng, Op { mode, keys, ..call }));
+    }
+}
+
+/// Turns a call into `tryAcquire`, `tryWithLock`, or `withLock` with a `wait` of zero.
+fn draw_try_lock(rng: &mut Rng, call: Op) -> Op {
+    let try_lock = |kind| Some(Overtime::without_wait(kind, TRY_PERIOD));
+    let overtime = rng.pick(&[try_lock(CallKind::TryAcquire), try_lock(CallKind::TryWithLock), PLAIN_OVERTIME]);
+    Op { retry: RetryPolicy::NO_WAIT, overtime, ..call }
+}
+
+/// Spreads this many processes and the servers over three zones, which are up to 10 ms apart, and restores the default
+/// timeout and window.
+fn use_zones(rng: &mut Rng, plan: &mut Plan, process_count: usize) {
+    let Config { node_timeout, initial_window, .. } = Config::new(plan.config.node_count);
+    plan.config.node_timeout = node_timeout;
+    plan.config.initial_window = initial_window;
+    plan.processes.resize(process_count, plan.servers[0].clone());
+    plan.latency.between_zones_us = rng.pick(&[[2000; 3], [10_000; 3], [1000, 10_000, 10_000], [500, 2000, 5000]]);
+}
+
+/// Returns a fault that kills a server, which keeps its data.
+fn kill(at: Time, server: usize, downtime: Time) -> Fault {
+    Fault::at(at, FaultKind::Restart { server, duration: downtime, data_loss: DataLoss::Nothing })
 }
 
 /// Servers stall, or are cut off from the only receiver, in the middle of its round. That ends before its ttl does.

@@ -68,6 +68,8 @@ pub(crate) struct Call {
     pub(crate) ended_at: Time,
     /// Whether the engine knew that it could grant no locks when the call started.
     pub(crate) was_outage_known: bool,
+    /// Whether the call has left the queues, and has tried on for lack of a verdict.
+    pub(crate) has_had_overtime: bool,
     /// How long the call has waited for its lock, or `None` if it has got none.
     pub(crate) waited: Option<Time>,
     /// The order in which calls have started, from 1. It also distinguishes calls that start at the same time.
@@ -146,6 +148,7 @@ impl Calls {
             local_started_at: Instant::ZERO,
             ended_at: Time::MAX,
             was_outage_known: false,
+            has_had_overtime: false,
             waited: None,
             order: 0,
             first_step: 0,

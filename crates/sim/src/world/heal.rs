@@ -11,7 +11,7 @@ use quorlock_core::{LockMode, RetryPolicy};
 use super::call::KEYS;
 use crate::clock::{MS, SECOND, Time};
 use crate::event::SimEvent;
-use crate::plan::{DataLoss, FaultKind, MinorityOutage, Op};
+use crate::plan::{DataLoss, FaultKind, MinorityOutage, Op, PLAIN_OVERTIME};
 use crate::simulation::Simulation;
 
 /// How long a probe waits, which is long enough for every quarantine to end and every lock to expire.
@@ -40,6 +40,8 @@ impl Simulation {
     fn end_all_faults(&mut self) {
         // Slow messages that are already in the network stay slow.
         self.plan.latency.slow_max_us = 0;
+        // Without any jitter, two waiters in different zones can split each other's votes for as long as a probe waits.
+        self.plan.latency.between_zones_us = [0; 3];
 
         for (server, clock) in self.servers.iter_mut().zip(&self.plan.servers) {
             server.clock = clock.clone();
@@ -91,7 +93,7 @@ impl Simulation {
                     cancel: None,
                     is_held_for_ttl: false,
                     transfer: None,
-                    overtime: None,
+                    overtime: PLAIN_OVERTIME,
                     mode: LockMode::from_limit(first_op.map_or(1, |op| op.mode.permit_count())),
                     releases_on_loss: self.plan.ops.first().is_none_or(|op| op.releases_on_loss),
                 };

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorlock_core::{Command, Instant, LockId, NodeError, NodeErrorKind, RequestId};
+use quorlock_core::{Command, Instant, Keys, LockId, NodeError, NodeErrorKind, RequestId};
 
 use crate::clock::{SECOND, Time};
 use crate::event::SimEvent;
@@ -23,9 +23,12 @@ pub(crate) fn connection_error() -> NodeError {
 pub(crate) struct InFlightRequest {
     /// By the monotonic clock of the process.
     pub(crate) sent_at: Instant,
+    /// The same moment in true time.
+    pub(crate) sent: Time,
     pub(crate) request_id: RequestId,
     pub(crate) command: Command,
     pub(crate) id: LockId,
+    pub(crate) keys: Keys,
     pub(crate) key_mask: u8,
 }
 
@@ -50,6 +53,7 @@ pub(crate) struct Link {
     /// Each link draws its latencies from a random stream of its own.
     rng: Rng,
     process: usize,
+    node: usize,
 
     /// How many connections have closed so far.
     pub(crate) epoch: u32,
@@ -88,10 +92,11 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(seed: u64, index: u64, process: usize) -> Self {
+    pub(crate) fn new(seed: u64, index: u64, process: usize, node: usize) -> Self {
         Self {
             rng: Rng::new(seed, 10_000 + index),
             process,
+            node,
             epoch: 0,
             closed_connections: Vec::new(),
             last_request_arrival: 0,
@@ -128,8 +133,9 @@ impl Link {
             Some(_) => 0,
         };
         let jitter_ns = self.rng.below(1000);
+        let distance_us = latency.distance_us(self.process, self.node);
 
-        (latency.base_us + jitter_us + slow_us) * 1000 + jitter_ns
+        (latency.base_us + distance_us + jitter_us + slow_us) * 1000 + jitter_ns
     }
 
     /// Draws when a request arrives at the server. It never overtakes an earlier request.

@@ -53,6 +53,7 @@ impl Simulation {
         self.set_timer(process);
         self.wake_js_thread(process);
         self.cancel_at_step(process);
+        self.note_overtime(process);
     }
 
     /// Schedules the engine's next timer, unless a timer is already set for that time or an earlier one.
@@ -124,9 +125,11 @@ impl Simulation {
 
         link.in_flight.push_back(InFlightRequest {
             sent_at: local_now,
+            sent: now,
             request_id: request.request_id,
             command: request.command.clone(),
             id: request.id,
+            keys: request.keys.clone(),
             key_mask: mask_from_keys(&request.keys),
         });
         let arrival = link.draw_request_arrival(now, &latency);
@@ -244,6 +247,7 @@ impl Simulation {
         if let Some(request) = request {
             self.excuse_late_reply(local_now.saturating_duration_since(request.sent_at), &request);
             self.check_loss_detected(process, node, &request, &reply);
+            self.observe_reply(process, node, &request.keys, request.sent, &reply);
             self.note_rival(process, request.key_mask, &reply);
         }
 

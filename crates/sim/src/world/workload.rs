@@ -145,6 +145,7 @@ impl Simulation {
         let local_now = state.read_clock(self.now);
         let Some(grant) = state.engine.accept(local_now, &mut state.platform, event) else {
             self.note_unused_grant(index);
+            self.observe_end_of_hold(index);
             return;
         };
 
@@ -209,6 +210,7 @@ impl Simulation {
         let report = self.processes[process].engine.take_failure(slot);
         self.check_errors_explained(index, failure, report.as_ref());
         self.check_error_class(index, failure, report.as_ref());
+        self.check_verdict(index, failure, report.as_ref());
         self.check_ticket_refusal(index);
         self.check_bounded_wait(index);
 
@@ -236,6 +238,10 @@ impl Simulation {
         }
         if reason == LossReason::QuorumLost && is_held && self.plan.preserves_keys() {
             self.violate("no_false_loss", format!("call {index} has lost its quorum, although no server lost a key"));
+        }
+
+        if is_held {
+            self.observe_end_of_hold(index);
         }
 
         let call = &mut self.calls.all[index];
@@ -302,6 +308,7 @@ impl Simulation {
         let slot = call.slot;
         self.note_release(index);
         self.note_holder(process, self.calls.all[index].op.keys);
+        self.observe_end_of_hold(index);
         self.calls.clear_hold(index);
 
         self.trace.record(self.now, [16, process as u64, index as u64], || format!("call {index} releases"));

@@ -1,0 +1,201 @@
+//! How an [`Acquisition`] reads who holds its keys, which a refusal does not say.
+//!
+//! The holders tell a waiter when the keys expire, give an error its details, and lead to a [`verdict`](super::verdict).
+//! They are normally read after a round has failed, so that a round that wins costs nothing more. But on a busy key,
+//! the holder may be gone by then. So a round that is meant to bring a verdict sends its reads along with its requests.
+
+use super::{Acquisition, NextAction, Phase};
+use crate::context::{CallContext, EngineContext};
+use crate::keys::Keys;
+use crate::nodes::mask::NodeMask;
+use crate::prelude::*;
+use crate::protocol::{KeyState, RequestKind};
+use crate::queue::sightings::CallNumber;
+use crate::redlock::tally::{FailedRound, Tally};
+use crate::time::{Instant, is_due};
+
+/// The reads of the holders that belong to one round.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct HolderRead {
+    /// When the first of them was sent.
+    pub(super) sent_at: Instant,
+    /// The last call of this process that had begun by then.
+    pub(super) last_call: CallNumber,
+    /// They were sent along with the round's requests, to every node that may reply.
+    is_with_round: bool,
+}
+
+impl HolderRead {
+    fn new(context: &EngineContext, is_with_round: bool) -> Self {
+        Self { sent_at: context.now(), last_call: context.local_queues.last_call(), is_with_round }
+    }
+}
+
+impl Acquisition {
+    /// Reads the holders along with the round that has just begun, if the call is past its wait without a verdict. A
+    /// semaphore does not, because it has to read all its permits.
+    pub(super) fn read_holders_with_round(&mut self, context: &mut CallContext<'_>) {
+        self.holder_read = None;
+
+        let is_past_wait = self.is_in_overtime() || is_due(self.deadlines.wait_end(), context.now());
+        let may_read = self.round.was_sent() && !self.params.mode.is_semaphore();
+        if !is_past_wait || !may_read || !self.lacks_holder(context.common) {
+            return;
+        }
+
+        self.holder_read = Some(HolderRead::new(context.common, true));
+        for node in 0..context.nodes().len() {
+            if context.nodes().is_reachable(node) {
+                self.read_holders_on(context, node, &self.keys);
+            }
+        }
+    }
+
+    pub(super) fn has_read_with_round(&self) -> bool {
+        self.holder_read.is_some_and(|read| read.is_with_round)
+    }
+
+    /// After a failed round, reads from the nodes who holds the keys.
+    pub(super) fn read_holders(&mut self, context: &mut CallContext<'_>) {
+        if self.has_read_with_round() {
+            return;
+        }
+        self.holder_read = Some(HolderRead::new(context.common, false));
+
+        let should_scan = self.begin_permit_scan(context.common);
+        let keys = if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
+        for (node, vote) in self.round.tally().votes().iter().enumerate() {
+            // A node that granted one permit, or has not replied yet, still knows which other permits are free.
+            let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
+            if should_read || self.is_witness(context.common, node) {
+                self.read_holders_on(context, node, &keys);
+            }
+        }
+    }
+
+    /// Reads the holders on a node whose refusal has arrived after the round, unless it has been asked already.
+    pub(super) fn read_late_holders(&self, context: &mut CallContext<'_>, node: usize) {
+        let has_asked_all = self.has_read_with_round() || self.variations.permits.is_scanning();
+        if !has_asked_all && !self.is_witness(context.common, node) {
+            self.read_holders_on(context, node, &self.keys);
+        }
+    }
+
+    fn read_holders_on(&self, context: &mut CallContext<'_>, node: usize, keys: &Keys) {
+        let kind = RequestKind::GetHolder { round: self.rounds };
+        context.common.redlock.send_get_holder(node, context.call, kind, keys);
+    }
+
+    /// Handles a node's reply to the read of the holders that belongs to the given round.
+    pub(crate) fn on_holders(
+        &mut self,
+        context: &mut CallContext<'_>,
+        node: usize,
+        round: u32,
+        states: Vec<KeyState>,
+    ) -> NextAction {
+        if round == self.rounds && matches!(self.phase, Phase::Voting) {
+            self.round.record_holders(node, context.now(), states);
+            return NextAction::Wait(self.timer());
+        }
+        if round != self.rounds || !self.is_between_rounds() {
+            return NextAction::Wait(self.timer());
+        }
+
+        if let Some(wait_end) = self.deadlines.wait_end()
+            && self.params.mode.is_exclusive()
+        {
+            self.variations.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
+        }
+
+        let states = self.variations.permits.record_scan(node, states, self.queues.permit);
+        let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else {
+            return NextAction::Wait(self.timer());
+        };
+        tally.record_holders(node, context.now(), states);
+        self.review_holders(context)
+    }
+
+    /// Draws the conclusions from what the nodes have reported since the last round.
+    pub(super) fn review_holders(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.note_named_holders(context.common);
+        let knows_holders = self.knows_holders(context.common);
+        if knows_holders {
+            self.note_minority_locks(context.common);
+        }
+
+        if let Some(next) = self.retry_free_permit(context, self.has_all_scan_replies()) {
+            return next;
+        }
+        if matches!(self.phase, Phase::ReadingHolders { .. }) && knows_holders {
+            return self.fail(context.common);
+        }
+
+        self.limit_wait_for_witnesses(context.common);
+        self.update_expiry(context);
+        NextAction::Wait(self.timer())
+    }
+
+    /// The call can wait no longer for the holders, so it goes by the replies that it has.
+    pub(super) fn on_read_timed_out(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.note_minority_locks(context.common);
+        self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.common))
+    }
+
+    /// Whether enough nodes have reported the holders since the last round.
+    pub(super) fn knows_holders(&self, context: &EngineContext) -> bool {
+        let Some(tally) = self.failed_tally() else { return true };
+
+        if !self.awaited_witnesses(context, tally).is_empty() {
+            false
+        } else if !self.params.mode.is_semaphore() {
+            tally.has_all_holder_reports()
+        } else if self.is_blocking() || self.variations.permits.are_all_taken(context, &self.queues) {
+            tally.has_quorum_of_holder_reports(context.quorum())
+        } else {
+            self.has_all_scan_replies()
+        }
+    }
+
+    /// Whether every node that has not failed has replied to the scan of the permits.
+    fn has_all_scan_replies(&self) -> bool {
+        self.failed_tally().is_some_and(|tally| tally.has_quorum_of_holder_reports(tally.votes().len()))
+    }
+}
+
+// Witnesses: the nodes that are asked for the holder although they have not refused.
+
+impl Acquisition {
+    /// Whether the call asks this node for the holder even without a refusal. The node may be slow or quarantined, and
+    /// still complete the quorum that names the holder.
+    fn is_witness(&self, context: &EngineContext, node: usize) -> bool {
+        let tally = self.round.tally();
+        let may_know_holder = tally.has_refusal() && tally.votes()[node].granted.is_empty();
+        self.needs_holder() && !self.is_blocking() && may_know_holder && context.nodes().is_reachable(node)
+    }
+
+    /// The witnesses that have yet to reply, if the verdict depends on them.
+    fn awaited_witnesses(&self, context: &EngineContext, tally: &Tally) -> NodeMask {
+        if self.has_verdict(context, tally) {
+            return NodeMask::default();
+        }
+        tally.nodes(|vote| vote.holders.is_none()).iter().filter(|node| self.is_witness(context, *node)).collect()
+    }
+
+    /// If the nodes that have voted name no holder between them, the call waits for the other witnesses only as long as
+    /// it would for their votes in a [split round](super::split_vote).
+    fn limit_wait_for_witnesses(&mut self, context: &EngineContext) {
+        let Phase::ReadingHolders { since, deadline } = self.phase else { return };
+        let Some(tally) = self.failed_tally() else { return };
+        if !tally.has_all_holder_reports() || !tally.is_split(context.quorum()) {
+            return;
+        }
+
+        let awaited = self.awaited_witnesses(context, tally);
+        if !awaited.is_empty()
+            && let Some(deadline) = self.cut_short(context, awaited, since..deadline)
+        {
+            self.phase = Phase::ReadingHolders { since, deadline };
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The groups of calls in overtime, which keep a stream of try-locks from jamming its key.
+//!
+//! While a process has a call whose votes were split, its other calls that would only try that key *follow* it, and send
+//! nothing. After each attempt of the group's first call, its *leader*, the followers end if they have a verdict by now.
+//! So however many calls arrive, a process retries at the pace of one.
+//!
+//! The group lasts for as long as the attempts end in split votes. After any other result, the remaining followers make
+//! attempts of their own, because that result does not apply to them: they began after the holder was named, they can
+//! share the lock or take another permit, or their TTL may suit nodes that have failed the leader.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use crate::acquire::Acquisition;
+use crate::acquire::overtime::{Attempt, GroupId, Pace};
+use crate::api::AcquireFailure;
+use crate::engine::{Engine, SlotState};
+use crate::platform::Platform;
+use crate::slab::SlotId;
+
+/// The calls of each group: the leader, and then the followers in their order of arrival. A follower that is cancelled
+/// stays listed until it is looked at next.
+pub(super) type Groups = BTreeMap<GroupId, VecDeque<SlotId>>;
+
+impl Engine {
+    /// The group that a new call has to follow, if there is one.
+    pub(super) fn find_group(&self, acquisition: &Acquisition) -> Option<GroupId> {
+        if self.groups.is_empty() {
+            return None;
+        }
+        acquisition.group_to_follow().filter(|id| self.groups.contains_key(id))
+    }
+
+    /// Adds a call to a group. It leads that group if it is the first, and must then be backing off.
+    pub(super) fn join_group(&mut self, platform: &mut dyn Platform, call: SlotId, id: GroupId) {
+        let calls = self.groups.entry(id.clone()).or_default();
+        calls.push_back(call);
+
+        if calls.len() > 1 {
+            self.step_acquisition(platform, call, |acquisition, context| acquisition.follow(context, id));
+        }
+    }
+
+    /// Ends a call whose attempt has failed, or continues it in overtime. Its followers learn of the attempt.
+    pub(super) fn on_attempt_failed(&mut self, platform: &mut dyn Platform, call: SlotId, failure: AcquireFailure) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        let next = acquisition.next_attempt(&mut self.context.for_call(call, platform), failure);
+        let next_group = next.as_ref().and_then(Acquisition::group).cloned();
+        let led = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
+
+        match next {
+            Some(next) => self.continue_in_overtime(call, next),
+            None => self.fail(call, failure),
+        }
+
+        match led {
+            Some((id, attempt, _)) if next_group.as_ref() == Some(&id) => {
+                return self.end_followers(&id, &attempt, true);
+            }
+            Some((id, attempt, pace)) if failure == AcquireFailure::Undecided => {
+                self.end_followers(&id, &attempt, true);
+                self.replace_leader(platform, &id, pace);
+            }
+            Some((id, ..)) if failure == AcquireFailure::Unavailable => self.end_group(platform, &id),
+            Some((id, attempt, _)) => {
+                self.end_followers(&id, &attempt, false);
+                self.end_group(platform, &id);
+            }
+            None => {}
+        }
+        if let Some(id) = next_group {
+            self.join_group(platform, call, id);
+        }
+    }
+
+    /// Ends the group of a call that has just got its lock, if it has one.
+    pub(super) fn on_attempt_granted(&mut self, platform: &mut dyn Platform, call: SlotId) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+
+        if let Some(id) = acquisition.leave_group() {
+            let attempt = acquisition.describe_attempt();
+            self.end_followers(&id, &attempt, false);
+            self.end_group(platform, &id);
+        }
+    }
+
+    /// Hands the group on, if the call that has been cancelled was a leader.
+    pub(super) fn on_overtime_cancelled(&mut self, platform: &mut dyn Platform, call: SlotId, cancelled: &Acquisition) {
+        if let Some(id) = cancelled.group()
+            && self.groups.get(id).and_then(VecDeque::front) == Some(&call)
+        {
+            self.replace_leader(platform, id, cancelled.pace());
+        }
+    }
+
+    /// Replaces an acquisition that has failed without a verdict by the `next` one of its call.
+    fn continue_in_overtime(&mut self, call: SlotId, next: Acquisition) {
+        let timer = next.timer();
+        let Some(failed) = self.end_acquisition(call, SlotState::Acquiring(next.into())) else { return };
+        self.dequeue_local(call, &failed);
+
+        self.timers.set(call.slot, timer);
+    }
+
+    /// Ends the followers that have a verdict after the leader's `attempt`. If the votes are still split, it also ends
+    /// those that have no time left.
+    fn end_followers(&mut self, id: &GroupId, attempt: &Attempt, is_split: bool) {
+        let Some(mut calls) = self.groups.remove(id) else { return };
+        let leader = calls.front().copied();
+
+        calls.retain(|call| Some(*call) == leader || self.keep_following(*call, attempt, is_split));
+        self.groups.insert(id.clone(), calls);
+    }
+
+    /// Returns whether a follower goes on after this `attempt`, and fails it otherwise.
+    fn keep_following(&mut self, call: SlotId, attempt: &Attempt, is_split: bool) -> bool {
+        let Some(SlotState::Acquiring(follower)) = self.slots.get(call) else { return false };
+        let Some(failure) = follower.judge_by(&self.context, attempt, is_split) else { return true };
+
+        let blocker = self.find_local_blocker(call, follower);
+        if let Some(SlotState::Acquiring(follower)) = self.slots.get_mut(call) {
+            follower.adopt_report(blocker, attempt);
+        }
+        self.fail(call, failure);
+        false
+    }
+
+    /// Removes the leader of a group whose votes are still split, and lets the first follower take over.
+    fn replace_leader(&mut self, platform: &mut dyn Platform, id: &GroupId, pace: Pace) {
+        let Some(calls) = self.groups.get_mut(id) else { return };
+        calls.pop_front();
+
+        while let Some(&call) = calls.front() {
+            if matches!(self.slots.get(call), Some(SlotState::Acquiring(_))) {
+                return self.step_acquisition(platform, call, |acquisition, context| acquisition.lead(context, pace));
+            }
+            calls.pop_front();
+        }
+        self.groups.remove(id);
+    }
+
+    /// Ends a group whose leader's attempt was no split vote. The remaining followers make attempts of their own.
+    fn end_group(&mut self, platform: &mut dyn Platform, id: &GroupId) {
+        for call in self.groups.remove(id).into_iter().flatten().skip(1) {
+            self.step_acquisition(platform, call, |acquisition, context| {
+                acquisition.leave_group();
+                acquisition.end_backoff(context)
+            });
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! The invariants `busy_is_true` and `no_jam`, for the calls that must not take a split vote for a holder.
+//!
+//! The checks go by the holders that the servers have reported to a process, and by the locks that its application has
+//! had. They know nothing of how the engine shares that among its calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorlock_core::{AcquireFailure, CallKind, FailureReport, KeyState, Keys, Reply, SHARED_VALUE_SUFFIX};
+
+use super::key_indices;
+use crate::clock::{SECOND, Time};
+use crate::simulation::Simulation;
+use crate::world::call::{Call, CallState, permit_key};
+
+/// No round takes longer than this.
+const LONGEST_ROUND: Time = SECOND;
+
+/// What a process has been able to learn about the holders of each key on the nodes, which may be a permit.
+#[derive(Default)]
+pub(crate) struct Observations {
+    reads: BTreeMap<String, Vec<Read>>,
+    /// When a call of the process last ceased to hold the key.
+    held_until: BTreeMap<String, Time>,
+    /// When a remote queue last reported the position of one of the process's waiters.
+    enqueued_at: Option<Time>,
+}
+
+/// A node's report of a lock. Shared holders count as one.
+struct Read {
+    node: usize,
+    holder: String,
+    sent_at: Time,
+    received_at: Time,
+}
+
+impl Simulation {
+    /// Notes what a node has replied to a request for these keys.
+    pub(crate) fn observe_reply(&mut self, process: usize, node: usize, keys: &Keys, sent_at: Time, reply: &Reply) {
+        let observations = &mut self.processes[process].observations;
+        if matches!(reply, Reply::Enqueued(_)) {
+            observations.enqueued_at = Some(self.now);
+        }
+
+        let Reply::Holders(states) = reply else { return };
+        for (key, state) in keys.iter().zip(states) {
+            let holder = match state {
+                KeyState::Held { value, .. } if value.ends_with(SHARED_VALUE_SUFFIX) => SHARED_VALUE_SUFFIX,
+                KeyState::Held { value, .. } => value,
+                KeyState::NotALock(_) => "other data",
+                KeyState::Free | KeyState::Error(_) => continue,
+            };
+            let read = Read { node, holder: holder.to_owned(), sent_at, received_at: self.now };
+            observations.reads.entry(key.to_owned()).or_default().push(read);
+        }
+    }
+
+    /// Notes that a call has had its lock until now. The permit of a grant that it has not accepted is unknown.
+    pub(crate) fn observe_end_of_hold(&mut self, index: usize) {
+        let Call { op, hold, .. } = &self.calls.all[index];
+        let permits = hold.as_ref().map_or(0..op.mode.permit_count(), |hold| hold.permit..hold.permit + 1);
+
+        for key in key_indices(op.keys) {
+            let held_until = &mut self.processes[op.process].observations.held_until;
+            held_until.extend(permits.clone().map(|permit| (permit_key(key, permit), self.now)));
+        }
+    }
+
+    /// Notes which waiting calls of a process have gone into overtime, and so have left its queues.
+    pub(crate) fn note_overtime(&mut self, process: usize) {
+        for index in &self.calls.open {
+            let call = &mut self.calls.all[*index];
+            if call.op.process == process && call.state == CallState::Waiting {
+                call.has_had_overtime |= self.processes[process].engine.is_in_overtime(call.slot);
+            }
+        }
+    }
+
+    /// Checks `busy_is_true` and the first half of `no_jam` for a call that has failed.
+    pub(crate) fn check_verdict(&mut self, index: usize, failure: AcquireFailure, report: Option<&FailureReport>) {
+        let call = &self.calls.all[index];
+
+        if failure == AcquireFailure::Contended && !self.may_be_told_busy(call, report) {
+            self.violate("busy_is_true", format!("call {index} is told that its key is busy, but has seen no holder"));
+        } else if failure != AcquireFailure::Contended && self.plan.is_stream {
+            self.violate("no_jam", format!("call {index} of a stream of try-locks fails with {failure:?}"));
+        }
+    }
+
+    fn may_be_told_busy(&self, call: &Call, report: Option<&FailureReport>) -> bool {
+        let Some(overtime) = call.op.overtime.filter(|_| call.ticket.is_none()) else { return true };
+        if report.is_some_and(|report| report.is_not_a_lock) {
+            return true;
+        }
+
+        // A waiter that is no try-lock may go by a queue. `busy_means_rival` checks that there has been a reason for it.
+        let was_queued = report.is_some_and(|report| report.local_blocker.is_some())
+            || self.processes[call.op.process].observations.enqueued_at >= Some(call.started_at);
+        if overtime.kind == CallKind::Acquire && !call.op.retry.wait.is_zero() && was_queued {
+            return true;
+        }
+
+        let was_held = |key, permit| {
+            self.has_held_locally(call, key, permit) || self.has_read_holder(call, overtime.kind, key, permit)
+        };
+        key_indices(call.op.keys).any(|key| (0..call.op.mode.permit_count()).all(|permit| was_held(key, permit)))
+    }
+
+    fn has_held_locally(&self, call: &Call, key: usize, permit: usize) -> bool {
+        let process = call.op.process;
+        let held_until = self.processes[process].observations.held_until.get(&permit_key(key, permit));
+
+        let is_rival = |holder: &Call| holder.op.process == process && holder.op.keys >> key & 1 == 1;
+        held_until.is_some_and(|until| *until >= call.started_at)
+            || self.calls.held().any(|(_, holder, hold)| is_rival(holder) && hold.permit == permit)
+    }
+
+    /// Whether the reads that were sent during the call show a holder on a quorum, or one that has outlasted a round
+    /// while something was wrong.
+    fn has_read_holder(&self, call: &Call, kind: CallKind, key: usize, permit: usize) -> bool {
+        let process = &self.processes[call.op.process];
+        let Some(reads) = process.observations.reads.get(&permit_key(key, permit)) else { return false };
+
+        let recent = reads.iter().rev().take_while(|read| read.received_at >= call.started_at);
+        let current: Vec<&Read> = recent.filter(|read| read.sent_at >= call.started_at).collect();
+
+        let is_named = |read: &Read| {
+            let agreeing = current.iter().filter(|other| other.holder == read.holder);
+            agreeing.map(|other| other.node).collect::<BTreeSet<_>>().len() >= process.config.quorum
+        };
+        let is_lasting = |read: &Read| {
+            reads.iter().any(|first| first.holder == read.holder && first.received_at + LONGEST_ROUND < read.sent_at)
+        };
+        let may_be_lasting =
+            kind != CallKind::TryWithLock && (self.stats.faults > 0 || !self.plan.memberships.is_empty());
+
+        current.iter().any(|read| is_named(read) || (may_be_lasting && is_lasting(read)))
+    }
+
+    /// Checks the second half of `no_jam` at the end of a history.
+    pub(crate) fn check_load(&mut self) {
+        let (round_count, call_count) = (self.round_starts.len(), self.calls.all.len());
+
+        if self.plan.is_stream && 2 * round_count > 3 * call_count {
+            self.violate("no_jam", format!("{call_count} calls have begun {round_count} rounds"));
+        }
+    }
+}
