@@ -601,6 +601,7 @@ export const mutants = {
   FailingWaiterIsRival: [
     'A call that has only waited behind a call without a quorum is told that its key is busy.',
     ['engine/give_up.rs', 'acquisition.is_behind_failing_call(ahead, &self.context)', 'false'],
+    ['engine/give_up.rs', 'self.is_behind_busy_waiter(call, acquisition)', 'true'],
   ],
   ReservedPermitIsNoRival: [
     'A call reports that the nodes are unavailable if other calls of its process have reserved all permits.',
@@ -843,6 +844,7 @@ export const mutantTests = {
   OneTurnBypassesAllIntentLocks: 'stays_behind_an_earlier_writer_of_another',
   OwnRoundTakenForLoss: 'a_receiver_does_not_take_its_own_earlier_round',
   ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
+  ReservedPermitIsNoRival: 'a_single_attempt_that_finds_no_permit',
   SeveralKeysNeverBypass: 'goes_ahead_of_a_later_writer_of_another',
   StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',
   TicketLifeBeginsAgain: 'a_ticket_expires_on_time_however_often',

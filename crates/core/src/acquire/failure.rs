@@ -4,6 +4,7 @@ use alloc::borrow::Cow;
 use core::cmp::Reverse;
 use core::time::Duration;
 
+use super::overtime::round_trip;
 use super::{Acquisition, NextAction, Phase};
 use crate::api::{AcquireFailure, FailureReport, Holder, LocalBlocker, VoteReport};
 use crate::config::Config;
@@ -15,6 +16,14 @@ use crate::prelude::*;
 use crate::protocol::{KeyState, NotALockReason};
 use crate::redlock::tally::{FailedRound, Tally, TallyEntry};
 use crate::time::{Instant, earliest};
+
+/// Healthy nodes reply within this many round trips, plus an allowance for the scheduling on busy machines.
+const NORMAL_SILENCE_ROUND_TRIPS: u32 = 3;
+const SCHEDULING_ALLOWANCE: Duration = Duration::from_millis(40);
+
+fn longest_normal_silence(context: &EngineContext) -> Duration {
+    (NORMAL_SILENCE_ROUND_TRIPS * round_trip(context) + SCHEDULING_ALLOWANCE).min(context.config().hedge_delay())
+}
 
 impl Acquisition {
     /// Fails the call after [`NextAction::GiveUp`], with the call that was in its way and the `earlier_round` of
@@ -39,11 +48,10 @@ impl Acquisition {
 
     /// Whether too many nodes have left this process, or the round of the call `ahead`, without a reply for at least
     /// 90 % of this call's wait. A shorter silence proves nothing, because the call may have been waiting for a holder
-    /// until then. A call that can still find out in overtime also gives the nodes the hedge delay, in case its wait is
-    /// merely shorter than a round trip.
+    /// until then. For a call that can still find out in overtime, it must also be longer than healthy nodes take.
     fn has_waited_in_silence(&self, ahead: Option<&Acquisition>, context: &EngineContext) -> bool {
         let age = |since| context.now().saturating_duration_since(since);
-        let min_silence = if self.lacks_holder(context) { context.config().hedge_delay() } else { Duration::ZERO };
+        let min_silence = if self.lacks_holder(context) { longest_normal_silence(context) } else { Duration::ZERO };
         let min_silence = min_silence.max(age(self.deadlines.began()) * 9 / 10);
         let is_silent = |node: usize| {
             let round_began = ahead.and_then(|ahead| ahead.awaits_vote_since(node));

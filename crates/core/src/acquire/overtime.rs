@@ -33,8 +33,21 @@ const MAX_BACKOFF_ROUND_TRIPS: u32 = 4;
 const OVERTIME_ROUND_TRIPS: u32 = 100;
 const MAX_STRETCHED_OVERTIME: Duration = Duration::from_secs(5);
 
-/// What the calls of a group have in common: the key whose votes are split, and the mode in which they want it.
-pub(crate) type GroupId = (Arc<str>, LockMode);
+/// What the attempts of a group are like.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct GroupId {
+    /// The key whose votes are split.
+    key: Arc<str>,
+    mode: LockMode,
+    round_timeout: Duration,
+}
+
+impl GroupId {
+    /// Whether this group's attempts can stand for those of the `other`. With a shorter timeout, they could miss votes.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.key == other.key && self.mode == other.mode && self.round_timeout >= other.round_timeout
+    }
+}
 
 /// How far a call is into its overtime.
 #[derive(Clone, Debug, Hash)]
@@ -44,11 +57,13 @@ pub(super) struct OvertimeProgress {
     outage_since: Option<Instant>,
     backoff: Duration,
     group: Option<GroupId>,
+    /// How many attempts of other calls it has followed.
+    followed_attempts: u32,
 }
 
 impl OvertimeProgress {
     fn new(began: Instant) -> Self {
-        Self { began, outage_since: None, backoff: FIRST_BACKOFF, group: None }
+        Self { began, outage_since: None, backoff: FIRST_BACKOFF, group: None, followed_attempts: 0 }
     }
 }
 
@@ -83,7 +98,7 @@ impl Acquisition {
         let mut progress = self.variations.overtime.clone().unwrap_or(OvertimeProgress::new(wait_end));
         progress.outage_since = is_outage.then(|| progress.outage_since.unwrap_or(wait_end));
         let is_split = failure == AcquireFailure::Undecided && self.needs_holder();
-        progress.group = is_split.then(|| self.contested_group(context.quorum()));
+        progress.group = is_split.then(|| self.contested_group(context.common));
 
         let end = progress.began + if is_split { split_overtime(context.common, overtime) } else { overtime.undecided };
         let deadline = progress.outage_since.map_or(end, |since| end.min(since + overtime.outage));
@@ -143,7 +158,7 @@ impl Acquisition {
         self.variations.overtime.is_some()
     }
 
-    pub(super) fn is_backing_off(&self) -> bool {
+    pub(crate) fn is_backing_off(&self) -> bool {
         matches!(self.phase, Phase::BackingOff { .. })
     }
 
@@ -155,7 +170,7 @@ impl Acquisition {
 }
 
 /// How long a round takes at present. The hedge delay limits this, since a longer one is more likely a stall than distance.
-fn round_trip(context: &EngineContext) -> Duration {
+pub(super) fn round_trip(context: &EngineContext) -> Duration {
     let nodes = context.nodes();
     nodes.quorum_min_rtt().max(nodes.quorum_rtt()).min(context.config().hedge_delay())
 }
@@ -179,17 +194,21 @@ impl Acquisition {
     }
 
     /// The group for the first key that has defeated the last round.
-    fn contested_group(&self, quorum: usize) -> GroupId {
-        let blocking_key = self.round.tally().blocking_keys(quorum).iter().next().unwrap_or(0);
+    fn contested_group(&self, context: &EngineContext) -> GroupId {
+        let blocking_key = self.round.tally().blocking_keys(context.quorum()).iter().next().unwrap_or(0);
         let key = self.params.keys.iter_arcs().nth(blocking_key).expect("a round has the keys of its call");
-        (key, self.params.mode)
+        self.group_for(context, key)
+    }
+
+    fn group_for(&self, context: &EngineContext, key: Arc<str>) -> GroupId {
+        GroupId { key, mode: self.params.mode, round_timeout: context.config().round_timeout(self.params.ttl) }
     }
 
     /// The group that a new call follows instead of making its first attempt, if that group exists. A call for several
     /// keys has none, because another of its keys may be plainly held.
-    pub(crate) fn group_to_follow(&self) -> Option<GroupId> {
+    pub(crate) fn group_to_follow(&self, context: &EngineContext) -> Option<GroupId> {
         let key = self.params.keys.single().filter(|_| self.needs_holder() && !self.is_blocking())?;
-        Some((key.clone(), self.params.mode))
+        Some(self.group_for(context, key.clone()))
     }
 
     /// Makes the call send nothing, and wait for the attempts of the first call of this `group`.
@@ -225,9 +244,15 @@ impl Acquisition {
         is_over.then_some(AcquireFailure::Undecided)
     }
 
+    pub(crate) fn count_followed_attempt(&mut self) {
+        if let Some(progress) = &mut self.variations.overtime {
+            progress.followed_attempts += 1;
+        }
+    }
+
     /// Gives a follower that is about to fail the details for its error: a local `blocker`, or the votes on the `attempt`.
     pub(crate) fn adopt_report(&mut self, blocker: Option<LocalBlocker>, attempt: &Attempt) {
-        self.rounds = self.rounds.max(1);
+        self.rounds += 1 + self.variations.overtime.as_ref().map_or(0, |progress| progress.followed_attempts);
         self.last_failed_round = attempt.failed_round.clone().filter(|_| self.params.keys.single().is_some());
         self.local_blocker = blocker.or(self.last_failed_round.is_none().then_some(LocalBlocker::Waiter));
     }

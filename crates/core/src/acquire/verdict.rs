@@ -7,9 +7,9 @@
 //!
 //! 1. This process held the key.
 //! 2. A quorum named the same holder.
-//! 3. One lock was on too few nodes for that, but may have had a quorum with the nodes that cannot be asked, and had been
-//!    there for longer than a round can last. Each round has a new id, so that lock was no competing attempt. It may
-//!    still be a leftover, which is why `tryWithLock` does not go by it.
+//! 3. One lock was on too few nodes for that, but may have had a quorum with the nodes that cannot be asked, or in
+//!    another membership, and had been there for longer than a round can last. Each round has a new id, so that lock
+//!    was no competing attempt. It may still be a leftover, which is why `tryWithLock` does not go by it.
 //!
 //! The calls of a process share what they find out, as its [`sightings`](crate::queue::sightings) of the key.
 //!

@@ -22,16 +22,22 @@ use crate::slab::SlotId;
 pub(super) type Groups = BTreeMap<GroupId, VecDeque<SlotId>>;
 
 impl Engine {
-    /// The group that a new call has to follow, if there is one.
+    /// The group that this call would have to follow if it were new, if there is one.
     pub(super) fn find_group(&self, acquisition: &Acquisition) -> Option<GroupId> {
         if self.groups.is_empty() {
             return None;
         }
-        acquisition.group_to_follow().filter(|id| self.groups.contains_key(id))
+        self.find_covering_group(&acquisition.group_to_follow(&self.context)?)
+    }
+
+    fn find_covering_group(&self, id: &GroupId) -> Option<GroupId> {
+        let (next, _) = self.groups.range(id..).next()?;
+        next.covers(id).then(|| next.clone())
     }
 
     /// Adds a call to a group. It leads that group if it is the first, and must then be backing off.
     pub(super) fn join_group(&mut self, platform: &mut dyn Platform, call: SlotId, id: GroupId) {
+        let id = self.find_covering_group(&id).unwrap_or(id);
         let calls = self.groups.entry(id.clone()).or_default();
         calls.push_back(call);
 
@@ -46,6 +52,9 @@ impl Engine {
         let next = acquisition.next_attempt(&mut self.context.for_call(call, platform), failure);
         let next_group = next.as_ref().and_then(Acquisition::group).cloned();
         let led = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
+        if led.is_none() && failure == AcquireFailure::Contended {
+            self.share_verdict(platform, call);
+        }
 
         match next {
             Some(next) => self.continue_in_overtime(call, next),
@@ -76,10 +85,25 @@ impl Engine {
     pub(super) fn on_attempt_granted(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
 
-        if let Some(id) = acquisition.leave_group() {
-            let attempt = acquisition.describe_attempt();
-            self.end_followers(&id, &attempt, false);
-            self.end_group(platform, &id);
+        let Some(id) = acquisition.leave_group() else { return self.share_verdict(platform, call) };
+
+        let attempt = acquisition.describe_attempt();
+        self.end_followers(&id, &attempt, false);
+        self.end_group(platform, &id);
+    }
+
+    /// Ends the calls of a group that have their verdict from a `call` which began before that group did.
+    fn share_verdict(&mut self, platform: &mut dyn Platform, call: SlotId) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        let Some(id) = self.find_group(acquisition) else { return };
+        let attempt = acquisition.describe_attempt();
+        self.end_followers(&id, &attempt, false);
+
+        let leader = self.groups[&id][0];
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(leader) else { return };
+        let pace = acquisition.pace();
+        if acquisition.is_backing_off() && !self.keep_following(leader, &attempt, false) {
+            self.replace_leader(platform, &id, pace);
         }
     }
 
@@ -114,12 +138,16 @@ impl Engine {
     /// Returns whether a follower goes on after this `attempt`, and fails it otherwise.
     fn keep_following(&mut self, call: SlotId, attempt: &Attempt, is_split: bool) -> bool {
         let Some(SlotState::Acquiring(follower)) = self.slots.get(call) else { return false };
-        let Some(failure) = follower.judge_by(&self.context, attempt, is_split) else { return true };
+        let failure = follower.judge_by(&self.context, attempt, is_split);
+        let blocker = failure.and_then(|_| self.find_local_blocker(call, follower));
 
-        let blocker = self.find_local_blocker(call, follower);
-        if let Some(SlotState::Acquiring(follower)) = self.slots.get_mut(call) {
-            follower.adopt_report(blocker, attempt);
-        }
+        let Some(SlotState::Acquiring(follower)) = self.slots.get_mut(call) else { return false };
+        let Some(failure) = failure else {
+            follower.count_followed_attempt();
+            return true;
+        };
+
+        follower.adopt_report(blocker, attempt);
         self.fail(call, failure);
         false
     }

@@ -268,6 +268,30 @@ mod semaphores {
     }
 
     #[test]
+    fn calls_that_find_no_permit_to_request_end_as_soon_as_the_others_have_a_verdict() {
+        for (holders, expected) in [("aaa", CONTENDED), ("...", GRANTED)] {
+            let mut fixture = Fixture::new(3);
+            fixture.set_holders("k", holders);
+            fixture.set_holders(SECOND_PERMIT, holders);
+            let slots = [(); 4].map(|()| fixture.acquire(try_permit()));
+
+            fixture.settle();
+            fixture.drain_events();
+            assert_eq!(fixture.outcomes(slots), [expected, expected, CONTENDED, CONTENDED].map(Some));
+        }
+    }
+
+    #[test]
+    fn a_single_attempt_that_finds_no_permit_to_request_is_no_outage() {
+        let mut fixture = Fixture::new(3);
+        let call = AcquireParams { mode: LockMode::Semaphore(2), ..single_attempt("k", ms(5000)) };
+        let slots = [(); 3].map(|()| fixture.acquire(call.clone()));
+
+        fixture.run_for(ms(1));
+        assert_eq!(fixture.outcomes(slots), [GRANTED, GRANTED, CONTENDED].map(Some));
+    }
+
+    #[test]
     fn a_grant_refuses_only_the_followers_for_which_no_permit_is_left() {
         let mut fixture = Fixture::new(3);
         fixture.set_holders(SECOND_PERMIT, "cd.");
@@ -334,6 +358,18 @@ mod waiters {
 
         fixture.run_for(ms(200));
         assert_eq!(fixture.outcomes(slots), [GRANTED, CONTENDED].map(Some));
+    }
+
+    #[test]
+    fn a_wait_behind_a_call_to_frozen_nodes_ends_on_time() {
+        for node_count in [1, 3] {
+            let mut fixture = Fixture::new(node_count);
+            let slots = [(); 2].map(|()| fixture.acquire(wait_for(50)));
+
+            fixture.advance(ms(50));
+            fixture.drain_events();
+            assert_eq!(fixture.outcomes(slots), [None, Some(ClientEventKind::Failed(AcquireFailure::TimedOut))]);
+        }
     }
 
     #[test]
@@ -440,6 +476,27 @@ mod groups {
         fixture.set_holders("j", "ccc");
         fixture.run_for(ms(100));
         assert_eq!(fixture.outcomes([leader, follower]), [CONTENDED, GRANTED].map(Some));
+    }
+
+    #[test]
+    fn a_call_follows_only_a_leader_that_waits_at_least_as_long_for_the_votes() {
+        for (ttl_ms, follows) in [(400, true), (800, true), (5000, false)] {
+            let mut fixture = Fixture::new(3);
+            fixture.start_leader(AcquireParams { ttl: ms(800), ..try_acquire() });
+
+            fixture.acquire(AcquireParams { ttl: ms(ttl_ms), ..try_acquire() });
+            assert_eq!(fixture.engine.has_requests(0), !follows, "{ttl_ms}");
+        }
+    }
+
+    #[test]
+    fn the_error_of_a_follower_counts_the_attempts_that_it_has_shared() {
+        let mut fixture = Fixture::new(3);
+        fixture.start_leader(try_acquire());
+        let follower = fixture.acquire(try_acquire());
+
+        let round_count = fixture.count_rounds(1001);
+        assert_eq!(fixture.take_failure(follower).rounds as usize, round_count);
     }
 
     #[test]
