@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorlock_core::{AcquireFailure, CallKind, FailureReport, KeyState, Keys, Reply, SHARED_VALUE_SUFFIX};
+use quorlock_core::{AcquireFailure, CallKind, Config, FailureReport, KeyState, Keys, Reply, SHARED_VALUE_SUFFIX};
 
 use super::key_indices;
 use crate::clock::{SECOND, Time};
@@ -19,6 +19,8 @@ const LONGEST_ROUND: Time = SECOND;
 #[derive(Default)]
 pub(crate) struct Observations {
     reads: BTreeMap<String, Vec<Read>>,
+    /// For each key and node, when the last read that has been answered was sent.
+    answered_reads: BTreeMap<(String, usize), Time>,
     /// When a call of the process last ceased to hold the key.
     held_until: BTreeMap<String, Time>,
     /// When a remote queue last reported the position of one of the process's waiters.
@@ -43,6 +45,7 @@ impl Simulation {
 
         let Reply::Holders(states) = reply else { return };
         for (key, state) in keys.iter().zip(states) {
+            observations.answered_reads.insert((key.to_owned(), node), sent_at);
             let holder = match state {
                 KeyState::Held { value, .. } if value.ends_with(SHARED_VALUE_SUFFIX) => SHARED_VALUE_SUFFIX,
                 KeyState::Held { value, .. } => value,
@@ -115,7 +118,7 @@ impl Simulation {
     }
 
     /// Whether the reads that were sent during the call show a holder on a quorum, or one that has outlasted a round
-    /// while something was wrong.
+    /// and may have a quorum.
     fn has_read_holder(&self, call: &Call, kind: CallKind, key: usize, permit: usize) -> bool {
         let process = &self.processes[call.op.process];
         let Some(reads) = process.observations.reads.get(&permit_key(key, permit)) else { return false };
@@ -130,8 +133,16 @@ impl Simulation {
         let is_lasting = |read: &Read| {
             reads.iter().any(|first| first.holder == read.holder && first.received_at + LONGEST_ROUND < read.sent_at)
         };
-        let may_be_lasting =
-            kind != CallKind::TryWithLock && (self.stats.faults > 0 || !self.plan.memberships.is_empty());
+        let is_silent =
+            |node| process.observations.answered_reads.get(&(permit_key(key, permit), node)) < Some(&call.started_at);
+        let Config { node_count, quorum, .. } = process.config;
+        // An even count or a raised quorum is a step in a change of the nodes, of which a process may see no record.
+        let is_transitional = 2 * quorum > node_count + 1;
+        let may_have_quorum = self.stats.faults > 0
+            || !self.plan.memberships.is_empty()
+            || is_transitional
+            || (0..node_count).any(is_silent);
+        let may_be_lasting = kind != CallKind::TryWithLock && may_have_quorum;
 
         current.iter().any(|read| is_named(read) || (may_be_lasting && is_lasting(read)))
     }
