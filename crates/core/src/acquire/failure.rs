@@ -115,6 +115,12 @@ impl Acquisition {
         }
     }
 
+    /// Whether too few nodes can vote according to the votes that the call's error would list.
+    pub(crate) fn reports_outage(&self, context: &EngineContext) -> bool {
+        let tally = self.tally_to_report(context);
+        tally.failure_kind_by(self.failed_rule(), context.config()) == AcquireFailure::Unavailable
+    }
+
     pub(super) fn is_blocked_by_non_lock(&self, context: &EngineContext, tally: &Tally) -> bool {
         tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(context.config()), self.needs_all_nodes)
     }

@@ -33,19 +33,21 @@ const MAX_BACKOFF_ROUND_TRIPS: u32 = 4;
 const OVERTIME_ROUND_TRIPS: u32 = 100;
 const MAX_STRETCHED_OVERTIME: Duration = Duration::from_secs(5);
 
-/// What the attempts of a group are like.
+/// What the calls of a group have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct GroupId {
     /// The key whose votes are split.
-    key: Arc<str>,
+    pub(crate) key: Arc<str>,
     mode: LockMode,
-    round_timeout: Duration,
+    /// The binary logarithm of the round timeout. A leader with a much shorter TTL would miss votes that its followers
+    /// could wait for, but calls with arbitrary TTLs must still form few groups.
+    timeout_class: u32,
 }
 
 impl GroupId {
-    /// Whether this group's attempts can stand for those of the `other`. With a shorter timeout, they could miss votes.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
-        self.key == other.key && self.mode == other.mode && self.round_timeout >= other.round_timeout
+    /// No group for this key is sorted before this id.
+    pub(crate) fn first_for(key: Arc<str>) -> Self {
+        Self { key, mode: LockMode::Exclusive, timeout_class: 0 }
     }
 }
 
@@ -201,7 +203,8 @@ impl Acquisition {
     }
 
     fn group_for(&self, context: &EngineContext, key: Arc<str>) -> GroupId {
-        GroupId { key, mode: self.params.mode, round_timeout: context.config().round_timeout(self.params.ttl) }
+        let timeout_class = context.config().round_timeout(self.params.ttl).as_millis().max(1).ilog2();
+        GroupId { key, mode: self.params.mode, timeout_class }
     }
 
     /// The group that a new call follows instead of making its first attempt, if that group exists. A call for several

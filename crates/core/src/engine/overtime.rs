@@ -15,6 +15,7 @@ use crate::acquire::overtime::{Attempt, GroupId, Pace};
 use crate::api::AcquireFailure;
 use crate::engine::{Engine, SlotState};
 use crate::platform::Platform;
+use crate::prelude::*;
 use crate::slab::SlotId;
 
 /// The calls of each group: the leader, and then the followers in their order of arrival. A follower that is cancelled
@@ -22,22 +23,16 @@ use crate::slab::SlotId;
 pub(super) type Groups = BTreeMap<GroupId, VecDeque<SlotId>>;
 
 impl Engine {
-    /// The group that this call would have to follow if it were new, if there is one.
+    /// The group that a new call has to follow, if there is one.
     pub(super) fn find_group(&self, acquisition: &Acquisition) -> Option<GroupId> {
         if self.groups.is_empty() {
             return None;
         }
-        self.find_covering_group(&acquisition.group_to_follow(&self.context)?)
-    }
-
-    fn find_covering_group(&self, id: &GroupId) -> Option<GroupId> {
-        let (next, _) = self.groups.range(id..).next()?;
-        next.covers(id).then(|| next.clone())
+        acquisition.group_to_follow(&self.context).filter(|id| self.groups.contains_key(id))
     }
 
     /// Adds a call to a group. It leads that group if it is the first, and must then be backing off.
     pub(super) fn join_group(&mut self, platform: &mut dyn Platform, call: SlotId, id: GroupId) {
-        let id = self.find_covering_group(&id).unwrap_or(id);
         let calls = self.groups.entry(id.clone()).or_default();
         calls.push_back(call);
 
@@ -52,7 +47,7 @@ impl Engine {
         let next = acquisition.next_attempt(&mut self.context.for_call(call, platform), failure);
         let next_group = next.as_ref().and_then(Acquisition::group).cloned();
         let led = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
-        if led.is_none() && failure == AcquireFailure::Contended {
+        if failure == AcquireFailure::Contended {
             self.share_verdict(platform, call);
         }
 
@@ -83,26 +78,33 @@ impl Engine {
 
     /// Ends the group of a call that has just got its lock, if it has one.
     pub(super) fn on_attempt_granted(&mut self, platform: &mut dyn Platform, call: SlotId) {
-        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+        self.share_verdict(platform, call);
 
-        let Some(id) = acquisition.leave_group() else { return self.share_verdict(platform, call) };
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+        let Some(id) = acquisition.leave_group() else { return };
 
         let attempt = acquisition.describe_attempt();
         self.end_followers(&id, &attempt, false);
         self.end_group(platform, &id);
     }
 
-    /// Ends the calls of a group that have their verdict from a `call` which began before that group did.
+    /// Ends the backoff of the other groups for this call's key, if its result has given their leaders a verdict.
     fn share_verdict(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
-        let Some(id) = self.find_group(acquisition) else { return };
-        let attempt = acquisition.describe_attempt();
-        self.end_followers(&id, &attempt, false);
+        let Some(key) = acquisition.params.keys.single().filter(|_| !self.groups.is_empty()) else { return };
 
-        let leader = self.groups[&id][0];
-        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(leader) else { return };
-        let pace = acquisition.pace();
-        if acquisition.is_backing_off() && !self.keep_following(leader, &attempt, false) {
+        let to_decided_group = |(id, calls): (&GroupId, &VecDeque<SlotId>)| {
+            let Some(SlotState::Acquiring(leader)) = self.slots.get(calls[0]) else { return None };
+            let is_decided = leader.is_backing_off() && !leader.lacks_holder(&self.context);
+            is_decided.then(|| (id.clone(), calls[0], leader.pace()))
+        };
+        let groups = self.groups.range(GroupId::first_for(key.clone())..).take_while(|(id, _)| id.key == *key);
+        let decided_groups: Vec<_> = groups.filter_map(to_decided_group).collect();
+
+        let attempt = acquisition.describe_attempt();
+        for (id, leader, pace) in decided_groups {
+            self.end_with_report(leader, &attempt, AcquireFailure::Contended);
+            self.end_followers(&id, &attempt, false);
             self.replace_leader(platform, &id, pace);
         }
     }
@@ -137,19 +139,27 @@ impl Engine {
 
     /// Returns whether a follower goes on after this `attempt`, and fails it otherwise.
     fn keep_following(&mut self, call: SlotId, attempt: &Attempt, is_split: bool) -> bool {
-        let Some(SlotState::Acquiring(follower)) = self.slots.get(call) else { return false };
-        let failure = follower.judge_by(&self.context, attempt, is_split);
-        let blocker = failure.and_then(|_| self.find_local_blocker(call, follower));
-
         let Some(SlotState::Acquiring(follower)) = self.slots.get_mut(call) else { return false };
-        let Some(failure) = failure else {
+        let Some(failure) = follower.judge_by(&self.context, attempt, is_split) else {
             follower.count_followed_attempt();
             return true;
         };
 
-        follower.adopt_report(blocker, attempt);
-        self.fail(call, failure);
+        self.end_with_report(call, attempt, failure);
         false
+    }
+
+    /// Fails a call on the strength of another one's `attempt`.
+    fn end_with_report(&mut self, call: SlotId, attempt: &Attempt, failure: AcquireFailure) {
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        let blocker = self.find_local_blocker(call, acquisition);
+
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) else { return };
+        acquisition.adopt_report(blocker, attempt);
+
+        // If the attempt was for other keys, the error shows the present state of the nodes instead of its votes.
+        let is_outage = failure == AcquireFailure::Undecided && acquisition.reports_outage(&self.context);
+        self.fail(call, if is_outage { AcquireFailure::Unavailable } else { failure });
     }
 
     /// Removes the leader of a group whose votes are still split, and lets the first follower take over.

@@ -282,6 +282,19 @@ mod semaphores {
     }
 
     #[test]
+    fn such_a_call_also_gets_its_verdict_from_waiters_and_from_calls_with_another_ttl() {
+        let permit = |params| AcquireParams { mode: LockMode::Semaphore(2), ..params };
+        for other in [permit(wait_for(500)), AcquireParams { ttl: ms(500), ..try_permit() }] {
+            let mut fixture = Fixture::new(3);
+            let slots = [other.clone(), other, try_permit()].map(|call| fixture.acquire(call));
+
+            fixture.settle();
+            fixture.drain_events();
+            assert_eq!(fixture.outcomes(slots), [GRANTED, GRANTED, CONTENDED].map(Some));
+        }
+    }
+
+    #[test]
     fn a_single_attempt_that_finds_no_permit_to_request_is_no_outage() {
         let mut fixture = Fixture::new(3);
         let call = AcquireParams { mode: LockMode::Semaphore(2), ..single_attempt("k", ms(5000)) };
@@ -479,8 +492,8 @@ mod groups {
     }
 
     #[test]
-    fn a_call_follows_only_a_leader_that_waits_at_least_as_long_for_the_votes() {
-        for (ttl_ms, follows) in [(400, true), (800, true), (5000, false)] {
+    fn a_call_follows_only_a_leader_that_waits_about_as_long_for_the_votes() {
+        for (ttl_ms, follows) in [(700, true), (900, true), (5000, false)] {
             let mut fixture = Fixture::new(3);
             fixture.start_leader(AcquireParams { ttl: ms(800), ..try_acquire() });
 
