@@ -747,7 +747,7 @@ export const mutants = {
   ],
   EachCallRetries: [
     'After a split vote, each try-lock retries by itself, while new ones arrive.',
-    ['acquire/overtime.rs', 'is_split.then(|| self.contested_group(context.quorum()))', 'None'],
+    ['acquire/overtime.rs', 'is_split.then(|| self.contested_group(context.common))', 'None'],
   ],
   UsedTicketStays: [
     'A used ticket is not released, so it stays on a node that has missed the round of the receiver.',
