@@ -12,7 +12,10 @@ export abstract class OAuthClient {
    * Resolves with null for `invalid_grant`. For other errors, throw
    * `new Error(error.message)`, or Nest may log the request's tokens.
    */
-  abstract refresh(refreshToken: string): Promise<{ access: string; refresh: string; expires: Date } | null>
+  abstract refresh(
+    refreshToken: string,
+    signal: AbortSignal,
+  ): Promise<{ access: string; refresh: string; expires: Date } | null>
 }
 
 @Injectable()
@@ -77,7 +80,8 @@ export class RotatingTokens {
 
     // After a long pause, the next holder may have used this token.
     lock.signal.throwIfAborted()
-    const next = await this.oauth.refresh(old.refresh)
+    const timeout = AbortSignal.timeout(10_000)
+    const next = await this.oauth.refresh(old.refresh, timeout)
 
     // Both writes name the old token, so they never change a newer row.
     if (!next) {

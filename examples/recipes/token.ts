@@ -7,7 +7,7 @@ import { DataSource } from 'typeorm'
 
 /** Your client for the third-party API. */
 export abstract class Partner {
-  abstract newToken(): Promise<{ token: string; expires: Date }>
+  abstract newToken(signal: AbortSignal): Promise<{ token: string; expires: Date }>
   abstract profile(customer: string, token: string): Promise<{ status: number }>
 }
 
@@ -51,7 +51,8 @@ export class Tokens {
     const current = await this.read()
     if (current) return current
 
-    const { token, expires } = await this.partner.newToken()
+    const timeout = AbortSignal.timeout(10_000)
+    const { token, expires } = await this.partner.newToken(timeout)
     await this.db.query(
       `INSERT INTO tokens (id, token, expires) VALUES ('partner', $1, $2)
        ON CONFLICT (id) DO UPDATE SET token = $1, expires = $2

@@ -67,8 +67,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
 
   /**
    * Acquires the lock, runs `fn`, releases the lock, and resolves with the result of `fn`. While `fn` runs, the lock is
-   * renewed automatically for up to `maxHold`, even while the event loop is blocked for up to a minute. If the release
-   * fails, you still get the result, up to `nodeTimeout` later.
+   * renewed automatically, even while the event loop is blocked for up to a minute. If the release fails, you still get
+   * the result, up to `nodeTimeout` later.
    *
    * **Begin and commit your transaction inside `fn`,** or the lock ends before the commit and the next holder reads the
    * old data. Also read inside `fn`, and from your primary database, because data from replicas, caches and DataLoaders

@@ -339,7 +339,7 @@ export type LossMessages = Readonly<Partial<Record<LostReason, string>>>
 const LOSS_MESSAGES: Required<LossMessages> = {
   expired: 'it expired because it was not renewed in time',
   gone: 'its key is gone, or belongs to another holder, on too many nodes',
-  maxHold: 'it reached maxHold, the time limit for automatic renewal. If the work needs longer, raise maxHold',
+  maxHold: 'it reached maxHold, the time limit that was set for its renewal',
   stalled: 'automatic renewal stopped because the event loop was blocked for a minute',
   revoked: 'an operator force-released it with "npx quorlock unlock"',
   closed: 'its Redlock was closed while the lock was still held',

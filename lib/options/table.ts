@@ -117,7 +117,7 @@ export const OPTIONS: OptionTable = {
   },
   ttl: { methods: { createLock: true }, postgres: true },
   renew: { methods: { ...CALLS, createLock: true }, postgres: true, validate: validateBoolean },
-  maxHold: { methods: { ...INSTANCE, ...CALLS }, validate: millisecondsOrInfinity(MIN_TTL_MS), default: 600_000 },
+  maxHold: { methods: { ...INSTANCE, ...CALLS }, validate: millisecondsOrInfinity(MIN_TTL_MS), default: Infinity },
   fencing: { methods: INSTANCE, validate: validateBoolean, default: false },
   restartGuard: {
     methods: INSTANCE,

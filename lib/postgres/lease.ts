@@ -23,7 +23,7 @@ interface LeaseParts {
 export const LOSS_MESSAGES: LossMessages = {
   expired: 'it expired because its ttl passed without a renewal',
   gone: 'the connection to Postgres that held it is gone',
-  maxHold: 'it reached maxHold, the time limit for automatic renewal. If the work needs longer, raise maxHold',
+  maxHold: 'it reached maxHold, the time limit that was set for its renewal',
   stalled: 'automatic renewal stopped because the event loop was blocked for a minute',
   closed: 'its PostgresLockProvider was closed while the lock was still held',
   released: 'it has already been released',

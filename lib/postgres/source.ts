@@ -161,8 +161,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   }
 
   /**
-   * A call keeps its local lock until its lock in Postgres ends. The local lock has the longest possible TTL instead of
-   * being renewed, so that `maxHold` does not apply to it: the call may have to wait for a long time.
+   * A call keeps its local lock until its lock in Postgres ends. The user's `maxHold` does not apply to it, because the
+   * call may have to wait for a long time.
    */
   async #acquireLocalLock(
     { key, advisoryLocks, retry }: PostgresRequest,
@@ -172,7 +172,8 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { ids, shared } = advisoryLocks
 
     try {
-      return await this.#lockInMemory(ids, MAX_TTL_MS, { wait: retry.wait, signal, shared })
+      const options = { wait: retry.wait, signal, shared, renew: true, maxHold: Infinity }
+      return await this.#lockInMemory(ids, MAX_TTL_MS, options)
     } catch (error) {
       // That error would name the hashes of the keys.
       if (error instanceof RedlockClosedError) throw closedError(key)

@@ -55,7 +55,7 @@ export interface PostgresLockOptions {
   /**
    * For how long a lock is renewed, in milliseconds: 10 to 2^31 - 1, or `Infinity`.
    *
-   * @default 600000
+   * @default Infinity
    */
   maxHold?: number | undefined
 }

@@ -106,7 +106,7 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
    * How long a lock is renewed automatically, in milliseconds, from 10 to 2^31 - 1, or `Infinity`. Each call can
    * override it. See {@link AcquireOptions.maxHold} for the details.
    *
-   * @default 600000 (ten minutes)
+   * @default Infinity
    */
   maxHold?: number | undefined
 
@@ -255,7 +255,7 @@ export interface AcquireOptions {
   signal?: AbortSignal | undefined
 
   /**
-   * Whether to renew the lock automatically until it is released, for up to `maxHold`.
+   * Whether to renew the lock automatically until it is released.
    *
    * @default false
    */
@@ -263,10 +263,10 @@ export interface AcquireOptions {
 
   /**
    * How long the lock is renewed automatically, in milliseconds, from 10 to 2^31 - 1, or `Infinity`. The last renewal
-   * runs out at that point and the lock is lost, although the initial TTL or a call of `extend()` may last longer. The
-   * Postgres fallback has a `maxHold` of its own.
+   * runs out at that point and the lock is lost, although the initial TTL or a call of `extend()` may last longer. That
+   * does not stop your work, so a second holder may start beside it. The Postgres fallback has a `maxHold` of its own.
    *
-   * @default the instance's `maxHold`, which is 600000 (ten minutes)
+   * @default the instance's `maxHold`, which is `Infinity`
    */
   maxHold?: number | undefined
 
@@ -329,7 +329,7 @@ export interface AcquireOptions {
 /** The options of `withLock` and `tryWithLock`. */
 export interface WithLockOptions extends AcquireOptions {
   /**
-   * Whether to renew the lock automatically while the callback runs, for up to `maxHold`.
+   * Whether to renew the lock automatically while the callback runs.
    *
    * @default true
    */
@@ -375,7 +375,7 @@ export interface WithLockOptions extends AcquireOptions {
    * the caller receives it in place of the callback's Observable.
    *
    * The caller gets its result without waiting for `release`, but `close()` does wait for it. If `release` is never
-   * called, the lock is lost after `maxHold`.
+   * called, the lock lasts until the process ends, so pass a `maxHold` too.
    *
    * @example
    * ```ts

@@ -17,7 +17,7 @@ import { memory, PATIENT, Recorder, servers, waitFor, withTimeout } from './supp
 
 const KEY = 'lock:device:7'
 const DEFAULT_WAIT_MS = 25_000
-const DEFAULT_MAX_HOLD_MS = 600_000
+const LONG_STAY_MS = 1_200_000
 
 /** Another gateway of the application, on the default namespace. */
 @WebSocketGateway()
@@ -176,13 +176,13 @@ test('of two sockets of one device on two instances, the second is only heard on
   assert.deepEqual([await isHeard(second, 3), hasSaved(3)], [true, true])
 })
 
-test('a socket that is older than the default maxHold is still heard, over the same connection', async (t) => {
+test('a socket that has stayed for long is still heard, over the same connection', async (t) => {
   const redlock = new TestRedlock()
   const socket = (await startInstance(t, redlock)).connect()
   assert.equal(await isHeard(socket), true)
   const { id } = socket
 
-  await redlock.advance(2 * DEFAULT_MAX_HOLD_MS)
+  await redlock.advance(LONG_STAY_MS)
   assert.deepEqual([await isHeard(socket), socket.id], [true, id])
 })
 
@@ -251,7 +251,7 @@ test('with a fallback, two sockets of one device are still heard long after an o
   await redlock.advance(10_000)
 
   await redlock.failNodes(0)
-  await redlock.advance(2 * DEFAULT_MAX_HOLD_MS)
+  await redlock.advance(LONG_STAY_MS)
   const second = (await startInstance(t, redlock)).connect()
   assert.deepEqual([await isHeard(first), await isHeard(second)], [true, true])
   first.close()

@@ -359,6 +359,22 @@ for (const fallback of [undefined, 'local'] as const) {
   })
 }
 
+test('by default, a run keeps its lock for as long as it takes', async (t) => {
+  const { addReplica, pass } = createCluster(t)
+  const signals: (AbortSignal | undefined)[] = []
+  const { Job } = createJob('30 12 * * *', { ttl: 60_000, timeZone: 'UTC' }, () => {
+    signals.push(currentLock()?.signal)
+    return new Promise(() => {})
+  })
+  await addReplica(Job)
+
+  await pass(24 * HOUR + 45 * MINUTE, 15 * MINUTE)
+  assert.deepEqual(
+    signals.map((signal) => signal?.aborted),
+    [false],
+  )
+})
+
 test('with waitForCompletion, a replica leaves out the ticks that are due during its own run, without a warning', async (t) => {
   const { addReplica, pass, getProblems } = createCluster(t)
   const finished = createDeferred()

@@ -1,6 +1,6 @@
 'use strict'
 
-// `wait` and `maxHold` may be Infinity.
+// `wait` and `maxHold` may be Infinity, which for `maxHold` is the default.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
@@ -23,6 +23,21 @@ for (const where of ['call', 'instance']) {
     await lock.release()
     await first.advance(2000)
     assert.equal(waiter.state, 'resolved')
+  })
+}
+
+for (const [call, hold] of Object.entries({
+  withLock: (redlock, work) => redlock.withLock('key', 60_000, work),
+  tryWithLock: (redlock, work) => redlock.tryWithLock('key', 60_000, work),
+  batch: (redlock, work) => redlock.batch('key', 60_000, (_items, lock) => work(lock))(),
+  acquire: (redlock, work) => redlock.acquire('key', 60_000, { renew: true }).then(work),
+})) {
+  test(`by default, ${call}() keeps a rival out for as long as the work takes`, async (t) => {
+    const redlock = open(t)
+    const lock = await new Promise((resolve) => outcome(hold(redlock, (held) => new Promise(() => resolve(held)))))
+
+    await redlock.advance(HOUR)
+    assert.deepEqual([lock.isHeld, await open(t, { with: redlock }).tryAcquire('key', 5000)], [true, null])
   })
 }
 

@@ -19,9 +19,6 @@ import { runTick } from './run-tick'
 
 const DECORATOR = '@DistributedCron()'
 
-/** One day. */
-const DEFAULT_MAX_HOLD_MS = 86_400_000
-
 /**
  * The options of `@DistributedCron`, which include those of `@Cron`, such as `timeZone`. Of those, `waitForCompletion`
  * only skips the ticks that fall into a run: `stop()` of the scheduler's job does not wait for the run.
@@ -45,9 +42,9 @@ export interface JobOptions {
 
   /**
    * For how long the lock of a running job is renewed, in milliseconds. After that, the next tick may run at the same
-   * time.
+   * time. The module's `maxHold` does not apply to jobs.
    *
-   * @default 86_400_000 (one day)
+   * @default Infinity
    */
   maxHold?: number | undefined
 
@@ -91,7 +88,7 @@ export function DistributedCron(
 ): JobDecorator {
   validateObject(`options of ${DECORATOR}`, options, "be an object like { name: 'nightly-report' }")
 
-  const { ttl, maxHold = DEFAULT_MAX_HOLD_MS, redlockName = DEFAULT_NAME, waitForCompletion, ...cronOptions } = options
+  const { ttl, maxHold = Infinity, redlockName = DEFAULT_NAME, waitForCompletion, ...cronOptions } = options
   const { name } = cronOptions
   const key = `lock:job:${name}`
   validateKey(name, `name of ${DECORATOR}`)

@@ -22,7 +22,7 @@ import type {
 } from './types'
 import { toBluebird, type Version } from './version'
 
-/** The largest `wait` and `maxHold` that quorlock accepts, which is almost 25 days. */
+/** The largest finite `wait` that quorlock accepts, which is almost 25 days. */
 const LONGEST_MS = 2 ** 31 - 1
 
 const DEFAULT_SETTINGS = { retryCount: 10, retryDelay: 200 }
@@ -100,7 +100,7 @@ export class Redlock extends EventEmitter {
   ): Promise<T> {
     const request: LockRequest = { resources, durationMs: duration, settings, version: 5 }
 
-    const { result } = await this.#withLock(request, { maxHold: LONGEST_MS }, async (acquisition) => {
+    const { result } = await this.#withLock(request, {}, async (acquisition) => {
       const lock = Lock.create(this, resources, acquisition)
       const result = await routine(createLossSignal(acquisition.held.signal), { lock, extensions: 0 })
       await lock.release()

@@ -14,7 +14,7 @@ const fn ms(ms: u64) -> Duration {
 fn start_client(harness: &Arc<TestHarness>) -> Client {
     Client::start_in_harness(
         harness,
-        Config::new(3),
+        Config { max_hold: ms(600_000), ..Config::new(3) },
         crate::EventLoop { id: 0, mark_ready: Box::new(|| {}), wake: Arc::new(|| {}) },
     )
 }

@@ -152,7 +152,7 @@ fn draw_config(rng: &mut Rng, node_count: usize, max_ttl_ms: u64, fault_model: F
         quorum: if rng.percent(5) { node_count } else { defaults.quorum },
         node_timeout: ms(rng.pick(&[10, 50, 250, 1000])),
         connect_timeout: ms(rng.pick(&[100, 500, 2000])),
-        max_hold: if rng.percent(5) { ms(800) } else { ms(600_000) },
+        max_hold: if rng.percent(5) { ms(800) } else { quorlock_core::MAX_DURATION },
         stall_limit: if rng.percent(5) { ms(600) } else { ms(60_000) },
         time_slice: ms(rng.pick(&[1, 50, 5000])),
         initial_window: rng.pick(&[1, 2, 4, defaults.initial_window]),

@@ -216,6 +216,6 @@ fn synchronize_clocks(plan: &mut Plan) {
 
 /// Restores the defaults of the limits that end a long hold, which a random plan may have made very short.
 fn allow_long_holds(plan: &mut Plan) {
-    plan.config.max_hold = Duration::from_secs(600);
+    plan.config.max_hold = quorlock_core::MAX_DURATION;
     plan.config.stall_limit = Duration::from_secs(60);
 }
