@@ -77,7 +77,7 @@ test('a caller who finds an object from createLock() in use is told to create it
 
 test('reading the fencingToken of a lock that has none throws an error that names the option', async (t) => {
   const redlock = createRedlock(t, 'memory', { fencing: false })
-  const reusable = redlock.createLock(uniqueKey())
+  const reusable = redlock.createLock(uniqueKey(), { ttl: 5000 })
   const namesOption = { name: 'TypeError', code: 'ERR_INVALID_STATE', message: /fencing: true/ }
 
   assert.throws(() => reusable.fencingToken, namesOption)

@@ -330,6 +330,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   /**
    * Creates a {@link DistributedLock}: an object for one resource that can be acquired and released many times. It
    * suits code that is written against the {@link LockProvider} interface. Creating it does not acquire anything.
+   * Its lock is not renewed, so for work that may outlast the TTL, use {@link withLock}.
    *
    * @example
    * ```ts
@@ -345,7 +346,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    *
    * @param resource The key to lock, or several keys to lock together. See {@link LockKey}.
    * @param options The TTL and other settings, which apply each time the lock is acquired.
-   * @throws {TypeError | RangeError} If the key or an option is invalid.
+   * @throws {TypeError | RangeError} If the key or an option is invalid, or if there is no `ttl` and the instance was
+   * given no `defaultTtl`.
    */
   createLock(
     resource: LockKey,

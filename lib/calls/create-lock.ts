@@ -6,6 +6,7 @@
 // Concurrent requests may share one object by mistake. It then refuses the second, but cannot tell that caller's
 // `release()` in a `finally` block from the holder's. So it only frees the key once all of them have called `release()`.
 
+import { invalidArgType } from '../errors/arguments'
 import { type LockError, LockLostError } from '../errors/classes'
 import { alreadyAcquiredError } from '../errors/messages'
 import {
@@ -23,6 +24,11 @@ import type { Settings } from '../options/settings'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type * as api from '../types'
 import type { AcquireOptions, CreateLockOptions, Lock, LockKey } from '../types'
+
+/** The lock is not renewed and has no signal, so a TTL that nobody has chosen would end it under its work, unnoticed. */
+const EXPECTED_TTL =
+  'say how long the work may take, as in createLock(key, { ttl: 30_000 }), because this lock is not renewed ' +
+  '(withLock renews its lock for as long as the work takes)'
 
 /** A lock that has a token if its provider uses fencing. */
 type MaybeFencedLock = Lock & { readonly fencingToken?: number }
@@ -49,10 +55,12 @@ export function createLock(
   validateObject('options', options)
   validateKnownOptions('options', options, settings.optionNames.createLock)
 
-  const { ttl = settings.defaultTtl, renew = false, ...rest } = options
-  const { key } = parseRequest(settings, 'acquire', resource, ttl, { ...rest, renew })
+  const { ttl = settings.defaultTtl, ...rest } = options
+  const { key } = parseRequest(settings, 'acquire', resource, ttl, rest)
+  if (options.ttl === undefined && !settings.hasOwnDefaultTtl) throw invalidArgType('ttl', EXPECTED_TTL, undefined)
+
   const LockClass = settings.native.fencing ? FencedDistributedLock : DistributedLock
-  return new LockClass(provider, key, { ttl, settings, options: { ...rest, renew } })
+  return new LockClass(provider, key, { ttl, settings, options: rest })
 }
 
 class DistributedLock implements api.DistributedLock {

@@ -48,6 +48,8 @@ export interface Settings {
   readonly retry: RetryPolicy
   readonly maxTtl: number
   readonly defaultTtl: number
+  /** Whether the user has chosen `defaultTtl`. */
+  readonly hasOwnDefaultTtl: boolean
   /** The options that each call of the instance takes. */
   readonly optionNames: OptionNames
 }
@@ -116,6 +118,7 @@ export function parseOptions(input: unknown): Settings {
     retry,
     maxTtl,
     defaultTtl,
+    hasOwnDefaultTtl: options.defaultTtl !== undefined,
     optionNames: REDLOCK_OPTION_NAMES,
   })
 }

@@ -116,7 +116,7 @@ export const OPTIONS: OptionTable = {
     default: ({ maxTtl }) => Math.min(DEFAULT_TTL_MS, maxTtl),
   },
   ttl: { methods: { createLock: true }, postgres: true },
-  renew: { methods: { ...CALLS, createLock: true }, postgres: true, validate: validateBoolean },
+  renew: { methods: CALLS, postgres: true, validate: validateBoolean },
   maxHold: { methods: { ...INSTANCE, ...CALLS }, validate: millisecondsOrInfinity(MIN_TTL_MS), default: Infinity },
   fencing: { methods: INSTANCE, validate: validateBoolean, default: false },
   restartGuard: {

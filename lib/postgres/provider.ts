@@ -143,7 +143,7 @@ export class PostgresLockProvider extends BaseLockProvider<false> {
   /**
    * Creates a reusable lock object for one resource, without acquiring it. It works like {@link Redlock.createLock}.
    *
-   * @throws {TypeError | RangeError} if an argument is invalid
+   * @throws {TypeError | RangeError} if an argument is invalid, or `ttl` is missing
    *
    * @example
    * ```ts

@@ -189,7 +189,7 @@ export interface LockProvider {
    *
    * @param resource The key to lock, or several keys to lock together.
    * @param options The TTL and other settings, which apply each time the lock is acquired.
-   * @throws {TypeError | RangeError} If the key or an option is invalid.
+   * @throws {TypeError | RangeError} If the key or an option is invalid, or if no TTL has been chosen.
    */
   createLock(resource: LockKey, options?: CreateLockOptions): DistributedLock
 
@@ -215,9 +215,11 @@ export interface LockProvider {
  * A reusable lock for one resource, as returned by `createLock`. It can be acquired and released many times, and
  * reports contention and loss by resolving with `false` instead of rejecting.
  *
- * Create a separate object for each request, because an object cannot tell its callers apart. If it has refused some,
+ * The lock is not renewed, so it expires after its TTL unless you call `extend()`.
+ *
+ * **Create a separate object for each request,** because an object cannot tell its callers apart. If concurrent requests
+ * share one, a late `release()` of one can free the lock that another has acquired. If the object has refused callers,
  * it frees the key only once they and the holder have all called `release()`, and otherwise lets the lock expire.
- * With `renew: true`, that takes until `maxHold`.
  */
 export interface DistributedLock extends AsyncDisposable {
   /** The key or keys that were passed to `createLock`. */
@@ -283,7 +285,7 @@ export interface DistributedLock extends AsyncDisposable {
    *
    * @example
    * ```ts
-   * await using lock = redlock.createLock('lock:report')
+   * await using lock = redlock.createLock('lock:report', { ttl: 10_000 })
    * if (await lock.tryAcquire()) return await sendReport()
    * ```
    */

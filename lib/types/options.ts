@@ -111,7 +111,8 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
   maxHold?: number | undefined
 
   /**
-   * The TTL for `createLock` and for NestJS decorators that do not specify one, in milliseconds, from 10 to `maxTtl`.
+   * The TTL for NestJS decorators that do not specify one, in milliseconds, from 10 to `maxTtl`. If you set it, it also
+   * applies to `createLock`.
    *
    * @default 5000, or `maxTtl` if that is shorter
    */
@@ -403,11 +404,12 @@ export interface BatchOptions extends Omit<WithLockOptions, 'signal' | 'deferRel
 }
 
 /** The options of `createLock`. They apply each time the {@link DistributedLock} is acquired. */
-export interface CreateLockOptions extends Pick<AcquireOptions, 'renew' | 'retryDelay' | 'limit' | 'shared'> {
+export interface CreateLockOptions extends Pick<AcquireOptions, 'retryDelay' | 'limit' | 'shared'> {
   /**
-   * How long the lock lasts unless it is extended or renewed, in milliseconds, from 10 to `maxTtl`.
+   * How long the lock lasts unless you extend it, in milliseconds, from 10 to `maxTtl`. It is not renewed, so this must
+   * cover your work.
    *
-   * @default the instance's `defaultTtl`
+   * @default the `defaultTtl` that was passed to the instance. Without one, `ttl` is required.
    */
   ttl?: number | undefined
 }

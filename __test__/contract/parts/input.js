@@ -69,7 +69,7 @@ module.exports = (backend) => {
     }
     for (const ttl of wrongTtls) await assert.rejects(lock.extend(ttl), isInputError)
     for (const given of [[-1], ['5'], [5, { ttl: 5 }], [5, { signal: {} }]]) {
-      await assert.rejects(redlock.createLock(key).tryAcquire(...given), isInputError)
+      await assert.rejects(redlock.createLock(key, { ttl: 5000 }).tryAcquire(...given), isInputError)
     }
     assert.equal(proxy.received, received)
     // A call that was sent by mistake would lock the key before this one.

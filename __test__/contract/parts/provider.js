@@ -12,7 +12,7 @@ module.exports = (backend) => {
     const redlock = createRedlock(t, backend.nodes)
     const key = uniqueKey('{group}')
     for (const resource of [key, [uniqueKey('{group}'), key]]) {
-      const lock = redlock.createLock(resource)
+      const lock = redlock.createLock(resource, { ttl: 5000 })
       assert.deepEqual(lock.resource, resource)
       assert.equal(lock.isHeld, false)
       assert.equal(await lock.release(), undefined)
@@ -33,7 +33,7 @@ module.exports = (backend) => {
   test('createLock().tryAcquire() resolves with false if another caller holds the key until the timeout', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
     const resource = uniqueKey()
-    const [one, other] = [redlock.createLock(resource), redlock.createLock(resource)]
+    const [one, other] = [redlock.createLock(resource, { ttl: 5000 }), redlock.createLock(resource, { ttl: 5000 })]
     assert.equal(await one.tryAcquire(), true)
     assert.equal(await other.tryAcquire(), false)
     assert.equal(other.isHeld, false)
@@ -53,7 +53,9 @@ module.exports = (backend) => {
     await redlock.acquire(resource, 20_000)
     const reason = new Error('enough')
     const controller = new AbortController()
-    const waiting = measureCall(() => redlock.createLock(resource).tryAcquire(20_000, { signal: controller.signal }))
+    const waiting = measureCall(() =>
+      redlock.createLock(resource, { ttl: 5000 }).tryAcquire(20_000, { signal: controller.signal }),
+    )
     await waitFor(() => redlock.stats().waiting === 1)
     controller.abort(reason)
     assert.equal((await waiting).error, reason)
@@ -70,7 +72,7 @@ module.exports = (backend) => {
   })
 
   test('a lock from createLock() ends up released if release() is called while tryAcquire() is pending', async (t) => {
-    const lock = createRedlock(t, backend.nodes).createLock(uniqueKey())
+    const lock = createRedlock(t, backend.nodes).createLock(uniqueKey(), { ttl: 5000 })
     const acquiring = lock.tryAcquire()
     await lock.release()
     assert.equal(await acquiring, true)
@@ -79,7 +81,7 @@ module.exports = (backend) => {
 
   test('createLock().extend() resolves with true while the lock is held, and with false otherwise', async (t) => {
     const redlock = createRedlock(t, backend.nodes)
-    const lock = redlock.createLock(uniqueKey())
+    const lock = redlock.createLock(uniqueKey(), { ttl: 5000 })
     assert.equal(await lock.extend(), false)
     await lock.tryAcquire(20_000)
     assert.equal(await lock.extend(20_000), true)

@@ -27,7 +27,7 @@ module.exports = (backend) => {
         () => redlock.acquire(taken, 5000),
         () => redlock.tryAcquire(taken, 5000),
         () => redlock.withLock(taken, 5000, assert.fail),
-        () => redlock.createLock(taken).tryAcquire(),
+        () => redlock.createLock(taken, { ttl: 5000 }).tryAcquire(),
         () => redlock.connect(),
         () => redlock.inspectLock(taken),
       ]) {

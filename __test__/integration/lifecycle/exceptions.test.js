@@ -71,7 +71,7 @@ describe('exceptions', () => {
       redlock.acquire(uniqueKey(), 300, { renew: true }).then((lock) => sleep(1200).then(() => lock.release())),
       other.acquire(key, 300, { wait: 1000 }),
       other.tryAcquire(key, 300),
-      redlock.createLock(uniqueKey()).tryAcquire(500),
+      redlock.createLock(uniqueKey(), { ttl: 5000 }).tryAcquire(500),
       redlock.inspectLock(key),
       redlock.acquire(uniqueKey(), 300).then((lock) => sleep(100).then(() => lock.extend(300))),
     ])

@@ -53,7 +53,7 @@ describe('quorlock:acquire', () => {
       redlock.withLock(key, 20_000, () => {}, { wait: 0 }),
       { code: 'ERR_LOCK_CONTENDED' },
     )
-    assert.equal(await redlock.createLock(key).tryAcquire(), false)
+    assert.equal(await redlock.createLock(key, { ttl: 5000 }).tryAcquire(), false)
     assert.deepEqual(outcomes(messages.splice(0)), ['contended', 'skipped', 'contended', 'skipped'])
 
     assert.equal(await redlock.tryWithLock(key, 20_000, assert.fail, { wait: 0 }), undefined)

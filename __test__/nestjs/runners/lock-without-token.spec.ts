@@ -2,7 +2,7 @@ import { TestRedlock } from 'quorlock/testing'
 
 test('a lock without a fencing token can be compared, and printed in the report of a failed comparison', async () => {
   const redlock = new TestRedlock()
-  const reusable = redlock.createLock('other')
+  const reusable = redlock.createLock('other', { ttl: 5000 })
   await reusable.tryAcquire()
 
   for (const lock of [await redlock.acquire('key', 5000), reusable]) {

@@ -129,7 +129,7 @@ const work = {
   },
 
   async provider(redlock) {
-    const lock = redlock.createLock(key())
+    const lock = redlock.createLock(key(), { ttl: 5000 })
     if (await lock.tryAcquire(between(0, 200))) await lock.release()
   },
 

@@ -1,19 +1,20 @@
 'use strict'
 
-// Two requests share one object from createLock() by mistake. The refused one must not let a rival in beside the holder.
+// The lock of createLock() must not let a rival in beside its holder: neither through a TTL that nobody has chosen, nor
+// through a second request that shares the object by mistake.
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
+const { FallbackLock } = require('../../..')
 const { open } = require('./helpers')
 
 const TTL = 1000
-const MAX_HOLD = 10 * TTL
 
 /** Returns an object whose lock is held, and a function that tells whether another process can get its key. */
-async function holdShared(t, options) {
-  const redlock = open(t, { maxHold: MAX_HOLD })
+async function holdShared(t) {
+  const redlock = open(t)
   const rival = open(t, { with: redlock })
-  const mutex = redlock.createLock('report', { ttl: TTL, ...options })
+  const mutex = redlock.createLock('report', { ttl: TTL })
   assert.equal(await mutex.tryAcquire(), true)
   return { redlock, mutex, isFree: async () => (await rival.tryWithLock('report', TTL, () => true)) === true }
 }
@@ -27,6 +28,25 @@ async function tryWithFinally(mutex) {
 }
 
 const REFUSED = { reentrant: true }
+
+test('createLock() needs a TTL that somebody has chosen, and points to withLock', async (t) => {
+  const refusal = { name: 'TypeError', message: /^ttl must .*withLock/ }
+  for (const redlock of [open(t), open(t, { defaultTtl: undefined }), new FallbackLock(open(t), 'local')]) {
+    assert.throws(() => redlock.createLock('report'), refusal)
+    assert.throws(() => redlock.createLock('report', { ttl: undefined, shared: true }), refusal)
+  }
+
+  const redlock = open(t, { defaultTtl: 7000 })
+  assert.equal(await redlock.createLock('report').tryAcquire(), true)
+  await redlock.advance(6500)
+  assert.equal(await redlock.isLocked('report'), true)
+})
+
+test('createLock() takes neither renew nor maxHold', (t) => {
+  for (const option of [{ renew: true }, { maxHold: 60_000 }]) {
+    assert.throws(() => open(t).createLock('report', { ttl: TTL, ...option }), { code: 'ERR_INVALID_ARG_VALUE' })
+  }
+})
 
 test('the release() of refused callers leaves the key to the holder, whose own release() frees it', async (t) => {
   const { mutex, isFree } = await holdShared(t)
@@ -46,30 +66,19 @@ test('the release() of a caller that is refused during the acquisition leaves th
   assert.deepEqual([await first, await isFree()], [true, false])
 })
 
-test("a refused caller's release() does not stop the renewal of the holder's lock", async (t) => {
-  const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
+test('if a refused caller never calls release(), the lock expires, and the object works as before', async (t) => {
+  const { redlock, mutex, isFree } = await holdShared(t)
   await assert.rejects(mutex.tryAcquire(), REFUSED)
-  await redlock.advance(1)
+
   await mutex.release()
-  await redlock.advance(5 * TTL)
-  assert.deepEqual([mutex.isHeld, await isFree()], [true, false])
+  assert.equal(await isFree(), false)
+  await redlock.advance(2 * TTL)
+  assert.equal(await isFree(), true)
+
+  assert.equal(await mutex.tryAcquire(), true)
+  await mutex.release()
+  assert.equal(await isFree(), true)
 })
-
-for (const renew of [false, true]) {
-  test(`if a refused caller never calls release(), the lock expires, and the object works as before (renew: ${renew})`, async (t) => {
-    const { redlock, mutex, isFree } = await holdShared(t, { renew })
-    await assert.rejects(mutex.tryAcquire(), REFUSED)
-
-    await mutex.release()
-    assert.equal(await isFree(), false)
-    await redlock.advance(renew ? MAX_HOLD + TTL : TTL)
-    assert.equal(await isFree(), true)
-
-    assert.equal(await mutex.tryAcquire(), true)
-    await mutex.release()
-    assert.equal(await isFree(), true)
-  })
-}
 
 test('the late release() of a caller that was refused during a failed acquisition leaves the next holder alone', async (t) => {
   const { redlock, mutex, isFree } = await holdShared(t)
@@ -89,7 +98,7 @@ test('the late release() of a caller that was refused during a failed acquisitio
 })
 
 test('if neither a failed caller nor a refused one calls release(), the object works as before after a TTL', async (t) => {
-  const { redlock, mutex, isFree } = await holdShared(t, { renew: true })
+  const { redlock, mutex, isFree } = await holdShared(t)
   await mutex.release()
   await redlock.acquire('report', TTL)
 

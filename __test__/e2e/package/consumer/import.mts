@@ -114,7 +114,7 @@ assert.equal(answer, 'yes')
 // several calls share a key
 {
   const first: Lock = await redlock.acquire('shared', 5000, { shared: true })
-  await using other = redlock.createLock('shared', { shared: true })
+  await using other = redlock.createLock('shared', { ttl: 5000, shared: true })
   const second: boolean = await other.tryAcquire()
   const shared: boolean[] = redlock.heldLocks().map((lock) => lock.shared)
   assert.deepEqual([second, shared], [true, [true, true]])

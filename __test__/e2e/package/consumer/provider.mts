@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { type DistributedLock, type LockProvider, Redlock } from 'quorlock'
 
 async function onlyOne(provider: LockProvider, resource: string, work: () => Promise<void>): Promise<boolean> {
-  await using lock: DistributedLock = provider.createLock(resource)
+  await using lock: DistributedLock = provider.createLock(resource, { ttl: 5000 })
   if (!(await lock.tryAcquire(0))) return false
   await work()
   return await lock.extend(1000)
