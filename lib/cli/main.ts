@@ -26,7 +26,7 @@ const COMMON_OPTIONS: OptionSpecs<CommonOptions> = {
   nodes: {
     type: 'string',
     placeholder: 'URLS',
-    description: 'comma-separated URLs of the nodes. Default: QUORLOCK_NODES, REDIS_NODE* or REDIS_URL',
+    description: 'comma-separated URLs of the nodes. Default: QUORLOCK_NODES or REDIS_NODE*',
   },
   prefix: { type: 'string', placeholder: 'TEXT', description: 'the keyPrefix of your services' },
   sharded: { type: 'boolean', description: 'for services with sharded: true, on a Redis Cluster' },

@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs'
 import type { NodeConfig } from '../../src/binding/binding'
 import { connectNode } from '../admin/connection'
 import { type Keyspace, openKeyspace } from '../admin/keyspace'
-import { invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
-import { findNodes } from '../options/env'
+import { invalidArgRedacted, invalidArgValue } from '../errors/arguments'
+import { findNodes, missingNodesError } from '../options/env'
 import { validateKeyPrefix } from '../options/keys'
 import { parseUrl, splitUrls } from '../options/node-urls'
 import { parseNodes, tagNodes, validateSharded } from '../options/nodes'
@@ -58,7 +58,7 @@ function resolveNodes(options: CommonOptions): NodeInput[] {
   const { nodes, user } = options
   const inputs = nodes === undefined ? findNodes(process.env) : [nodes].flat().flatMap(splitUrls)
   if (inputs === undefined) {
-    throw invalidArgType('--nodes', 'name your Redis, as in redis://host:6379 (or set QUORLOCK_NODES)', undefined)
+    throw missingNodesError('--nodes', 'name your Redis, as in redis://host:6379 (or set QUORLOCK_NODES)', process.env)
   }
 
   // Services never add REDIS_PASSWORD to a URL from the environment. If we did, we would hide that they cannot log in.

@@ -1,7 +1,7 @@
 // Reads the option `nodes` from environment variables, for `Redlock.fromEnv` and the CLI. The nodes are validated here
 // already, so that an error can name the variable that is wrong.
 
-import { type ArgError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
+import { type ArgError, argError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import type { UnknownObject } from '../errors/validate'
 import { loadNative } from '../runtime/load-native'
 import { DEFAULT_PORT, MAX_PORT } from './hosts'
@@ -22,6 +22,11 @@ const SERVICE_LINK_HINT =
   'and not a tcp:// address. Kubernetes sets such a variable for a Service with a matching name, so set ' +
   'QUORLOCK_NODES instead, or give the pod enableServiceLinks: false'
 
+/** A process that has merely lost its QUORLOCK_NODES must not lock on another server than its peers. */
+const REDIS_URL_HINT =
+  '. REDIS_URL is set, but it is not read, because it often names a cache. If all your processes are to lock on that ' +
+  'server, set QUORLOCK_NODES to the same value'
+
 /** Like `findNodes`, but throws if no variable names a node. */
 export function nodesFromEnv(env: unknown): EnvNodes {
   if (env === null || typeof env !== 'object') throw invalidArgType('env', 'be an object like process.env', env)
@@ -29,17 +34,18 @@ export function nodesFromEnv(env: unknown): EnvNodes {
   const nodes = findNodes(env as UnknownObject)
   if (nodes !== undefined) return nodes
 
-  const expected =
-    "be URLs separated by commas, or 'memory' (or set REDIS_URL, or REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on)"
-  throw invalidArgType('QUORLOCK_NODES', expected, undefined)
+  const expected = "be URLs separated by commas, or 'memory' (or set REDIS_NODE1_HOST, REDIS_NODE1_PORT, and so on)"
+  throw missingNodesError('QUORLOCK_NODES', expected, env as UnknownObject)
 }
 
-/**
- * Reads the first of these that is set: QUORLOCK_NODES, the numbered variables (REDIS_NODE1_HOST, REDIS_NODE1_PORT and
- * so on), or REDIS_URL, which hosting platforms set.
- */
+/** The error for when neither `name` nor a variable names a node. */
+export function missingNodesError(name: string, expected: string, env: UnknownObject): ArgError {
+  return argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, `undefined${env.REDIS_URL ? REDIS_URL_HINT : ''}`)
+}
+
+/** Reads QUORLOCK_NODES or, if that is not set, the numbered variables: REDIS_NODE1_HOST, REDIS_NODE1_PORT and so on. */
 export function findNodes(env: UnknownObject): EnvNodes | undefined {
-  return readUrlList(env, 'QUORLOCK_NODES') ?? readNumberedNodes(env) ?? readUrlList(env, 'REDIS_URL')
+  return readUrlList(env, 'QUORLOCK_NODES') ?? readNumberedNodes(env)
 }
 
 function readUrlList(env: UnknownObject, name: string): string | string[] | undefined {

@@ -47,7 +47,7 @@ const SCHEMES = new Map<string, TlsFields>([
 
 const URL_EXAMPLES = 'like redis://host:6379, or rediss://:password@host:6380 with TLS'
 const EXPECTED_SINGLE_URL =
-  `be one URL, ${URL_EXAMPLES} (write several as ['redis://a', 'redis://b'], or in QUORLOCK_NODES, REDIS_URL and ` +
+  `be one URL, ${URL_EXAMPLES} (write several as ['redis://a', 'redis://b'], or in QUORLOCK_NODES and ` +
   '--nodes as redis://a,redis://b)'
 /** Dropping an empty entry would shrink the quorum. */
 const EXPECTED_NOT_EMPTY = 'not be empty. Look for a stray comma, or a variable that is not set'
