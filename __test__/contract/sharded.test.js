@@ -41,7 +41,10 @@ describe('the API on a Redis Cluster with sharded: true', needsRedis, () => {
   })
 
   test('locks spread over all shards, exclude another process, and add up in stats()', async (t) => {
-    const redlock = Redlock.fromEnv({ QUORLOCK_NODES: backend.nodes }, { ...PATIENT, sharded: true, keyPrefix: 'spread:' })
+    const redlock = Redlock.fromEnv(
+      { QUORLOCK_NODES: backend.nodes },
+      { ...PATIENT, sharded: true, keyPrefix: 'spread:' },
+    )
     t.after(() => redlock.close({ timeout: 0 }))
     const other = await connectRedlock(t, primaries[1].url, { keyPrefix: 'spread:' })
     const keys = Array.from({ length: 48 }, (_, index) => `lock:order:${index}`)

@@ -62,7 +62,7 @@ describe('the option sharded', () => {
       const keys = ['foo', 'key:62']
       const refusal = {
         code: 'ERR_INVALID_ARG_VALUE',
-        message: /same \{group\}.* \['\{shop:7\}:cart', .* got .foo. and .key:\d+.$/,
+        detail: /same \{group\}.* \['\{shop:7\}:cart', .* got .foo. and .key:\d+.$/,
       }
       assert.equal(getPartition(keys[0]), getPartition(keys[1]))
 

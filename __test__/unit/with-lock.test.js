@@ -180,7 +180,7 @@ test('the reason with which a release aborts the signal names the key, and leave
   const key = uniqueKey()
   const { reason } = await createRedlock(t, 'memory').withLock(key, 60_000, ({ signal }) => signal)
 
-  assert.ok(reason instanceof Error && reason.message.includes(key), reason)
+  assert.ok(reason instanceof Error && reason.detail.includes(key), reason)
   assert.equal(Error.stackTraceLimit, stackTraceLimit)
 })
 

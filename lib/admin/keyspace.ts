@@ -4,7 +4,7 @@
 // is a place, which has a single node and the prefixes of its partitions (storage/partitions.ts).
 
 import type { NodeConfig } from '../../src/binding/binding'
-import { invalidArgValue } from '../errors/arguments'
+import { invalidArgPrivate } from '../errors/arguments'
 import { formatAddress } from '../options/hosts'
 import { getPartition, getPartitionPrefix, getSlot, PARTITION_TAGS } from '../storage/partitions'
 import { type AdminNode, disconnect, isErrorReply, isInCluster, parseInfoFields, send } from './connection'
@@ -93,7 +93,7 @@ async function readShards(server: AdminNode, defaultHost: string): Promise<Shard
   const [slots, infoReply] = await send(server, ['CLUSTER', 'SLOTS'], ['INFO', 'server']).catch(() => [])
   const info = parseInfoFields(infoReply)
   if (isErrorReply(slots) && info.redis_version !== undefined && !(await isInCluster(server))) {
-    throw invalidArgValue('nodes', 'be a Redis Cluster if the locks are sharded', server.name)
+    throw invalidArgPrivate('nodes', 'be a Redis Cluster if the locks are sharded', server.name)
   }
 
   const ranges = Array.isArray(slots) ? (slots as SlotRange[]) : []

@@ -5,7 +5,8 @@
 // with all their items, and settles each caller's promise with the corresponding result.
 
 import { isNativeError } from 'node:util/types'
-import { invalidArgValue } from '../errors/arguments'
+import { argError } from '../errors/arguments'
+import { describeType } from '../errors/describe'
 import { lostBeforeUseError } from '../errors/messages'
 import { validateAbortSignal, validateKnownOptions, validateObject } from '../errors/validate'
 import { LockHandle } from '../lock/handle'
@@ -247,7 +248,8 @@ async function awaitResults<Result>(results: readonly Result[], itemCount: numbe
   if (Array.isArray(results) && results.length === itemCount) return outcomes
 
   const expected = `be an array of ${itemCount}: a result or an Error for each item, in the same order`
-  throw invalidArgValue('the result of fn', expected, results)
+  // The result may be anything, such as an access token.
+  throw argError(TypeError, 'ERR_INVALID_ARG_VALUE', 'the result of fn', expected, describeType(results))
 }
 
 function settleCaller<Item, Result>({ resolve, reject }: Caller<Item, Result>, outcome: Outcome<Result>): void {

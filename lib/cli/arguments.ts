@@ -1,6 +1,7 @@
 // Parses the arguments of a command, and refuses the slips that would otherwise look like a success.
 //
-// Any argument may be a URL with a password that has landed in the wrong place, so no error quotes one.
+// Any argument may be a URL with a password that has landed in the wrong place, so no error quotes one. The commands
+// only print an argument that they have found on a server.
 
 import { parseArgs } from 'node:util'
 import type { Command, CommonOptions, OptionSpec } from './command'
@@ -11,18 +12,8 @@ export interface ParsedArguments {
 }
 
 /** How nodes are written, and keys hardly ever. A key may contain a URL, but does not begin with one of these. */
-const NODE_FORMS = [
-  /^(\w+=)?[,'"\s]*((redis|valkey)[a-z+]*|unix):\/\//i,
-  /^,?(.*@)?(localhost|\d+(\.\d+){3}|\[[\da-f:]+\]):\d+,?$/i,
-]
-
-/** How the URLs and connection strings of the usual clients contain a password. */
-const PASSWORD_FORMS = [
-  /((redis|valkey)[a-z+]*|unix):\/\/.*@/is,
-  /:\/\/[^/]*:[^/]*@/,
-  /^:.+@.+:\d+$/s,
-  /[?&,;]\w*password=/i,
-]
+const NODE_URL = /^(\w+=)?[,'"\s]*((redis|valkey)[a-z+]*|unix):\/\//i
+const NODE_ADDRESS = /^,?(.*@)?(localhost|\d+(\.\d+){3}|\[[\da-f:]+\]):\d+,?$/i
 
 const NODES_HINT = 'Name the nodes with --nodes, and separate several with commas: --nodes redis://a,redis://b'
 
@@ -45,16 +36,13 @@ export function parseArguments(args: string[], specs: Record<string, OptionSpec>
   for (const [index, { name, value = '' }] of given.entries()) {
     if (name === 'nodes') continue
     if (given.findIndex((other) => other.name === name) < index) throw new Error(`--${name} is given more than once`)
-    if (hasPassword(value)) throw new Error(`--${name} takes no URL. ${NODES_HINT}`)
+    if (NODE_URL.test(value)) throw new Error(`--${name} takes no URL. ${NODES_HINT}`)
   }
 
   // After `--`, the user has said that an argument is a key, whatever it looks like.
   const end = tokens.find(({ kind }) => kind === 'option-terminator')?.index ?? args.length
   for (const token of tokens) {
-    if (token.kind !== 'positional') continue
-
-    if (hasPassword(token.value)) throw new Error(`an argument seems to contain a password. ${NODES_HINT}`)
-    if (token.index < end && looksLikeNode(token.value, [values.nodes ?? []].flat())) {
+    if (token.kind === 'positional' && token.index < end && looksLikeNode(token.value, [values.nodes ?? []].flat())) {
       throw new Error(`an argument looks like a node. ${NODES_HINT}. If it is a key, put it last, after --`)
     }
   }
@@ -69,15 +57,11 @@ function explainUnknownOption(text: string): string {
   return `unknown option that begins with ${name}. An option and its value are two arguments, or are joined by "="`
 }
 
-function hasPassword(text: string): boolean {
-  return PASSWORD_FORMS.some((form) => form.test(text))
-}
-
 /** Without a scheme, a host name and port look like a key, so they only count if one of the `nodes` has that port. */
 function looksLikeNode(argument: string, nodes: string[]): boolean {
   const port = findBarePort(argument)
   const hasSamePort = port !== undefined && nodes.some((node) => findBarePort(node) === port)
-  return hasSamePort || NODE_FORMS.some((form) => form.test(argument))
+  return hasSamePort || NODE_URL.test(argument) || NODE_ADDRESS.test(argument)
 }
 
 /** Returns the port of `host:port`, which may be the last of a list, or be followed by a comma. */

@@ -48,7 +48,6 @@ export const command: Command<JsonOption> = {
 async function run(options: CommonOptions & JsonOption, name: string): Promise<ExitCode> {
   validateKey(name)
   const keyspace = await connectNodes(options)
-  const key = keyspace.keyPrefix + name
   const location = locateKey(keyspace, name)
   const { nodes, redisKey } = location
   const states = await readKey(nodes, redisKey)
@@ -66,7 +65,7 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
   if (!hasMajority) {
     lines.push(`UNKNOWN: ${replyCount} of ${nodes.length} nodes replied`)
   } else if (isFree) {
-    const patternHint = looksLikePattern(name) ? formatPatternHint('inspect', key) : undefined
+    const patternHint = looksLikePattern(name) ? formatPatternHint('inspect') : undefined
     lines.push(wrap(doubledPrefixHint ?? patternHint ?? 'FREE'))
   }
 
@@ -85,6 +84,7 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
   }
   lines.push(formatTable(['NODE', 'VALUE', 'TIME LEFT'], states.flatMap(toTableRows)))
 
+  const key = isFree && wantedBy === undefined ? undefined : keyspace.keyPrefix + name
   if (options.json) printFindings({ key, permits, nodes: states })
   else print(lines.join('\n'))
 

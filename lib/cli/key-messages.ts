@@ -69,9 +69,9 @@ export function formatForeignValue(foreign: MergedPermit, key: string, states: K
 }
 
 /** For a command that found no lock under a key that looks like a pattern. */
-export function formatPatternHint(commandName: 'inspect' | 'unlock', key: string): string {
+export function formatPatternHint(commandName: 'inspect' | 'unlock'): string {
   return (
-    `No lock has exactly the key ${JSON.stringify(key)}, and ${commandName} takes one key, not a pattern. ` +
+    `No lock has exactly this key, and ${commandName} takes one key, not a pattern. ` +
     `Find the keys with npx quorlock list, and ${commandName} each of them.`
   )
 }

@@ -44,7 +44,7 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
     const limits = `${MAX_LOCKS} locks or ${formatDuration(SCAN_TIMEOUT_MS)}`
     lines.push(`Locks are missing: the scan of a node stops after ${limits}.`)
   } else if (locks.length === 0) {
-    lines.push(pattern === '*' ? 'There are no locks.' : `No locks match ${JSON.stringify(pattern)}.`)
+    lines.push(pattern === '*' ? 'There are no locks.' : 'No locks match the pattern.')
   }
 
   if (locks.some(({ id }) => id === undefined)) lines.push(NO_NAME_HINT)

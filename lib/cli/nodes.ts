@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import type { NodeConfig } from '../../src/binding/binding'
 import { connectNode } from '../admin/connection'
 import { type Keyspace, openKeyspace } from '../admin/keyspace'
-import { invalidArgRedacted, invalidArgValue } from '../errors/arguments'
+import { invalidArgPrivate, invalidArgRedacted } from '../errors/arguments'
 import { findNodes, missingNodesError } from '../options/env'
 import { validateKeyPrefix } from '../options/keys'
 import { parseUrl, splitUrls } from '../options/node-urls'
@@ -49,7 +49,7 @@ export function connectNodes(options: CommonOptions): Promise<Keyspace> {
 
 function assertTaggedIfCluster(nodeConfigs: NodeConfig[], keyPrefix: string): void {
   if (findHashTag(keyPrefix) === undefined && nodeConfigs.some(({ seeds }) => seeds !== undefined)) {
-    throw invalidArgValue('--prefix', `say where a Redis Cluster has the locks: ${CLUSTER_HINT}`, keyPrefix)
+    throw invalidArgPrivate('--prefix', `say where a Redis Cluster has the locks: ${CLUSTER_HINT}`, keyPrefix)
   }
 }
 

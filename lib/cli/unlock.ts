@@ -106,19 +106,26 @@ async function run(options: CommonOptions & UnlockOptions, name: string): Promis
   const key = keyspace.keyPrefix + name
   const target = { ...locateKey(keyspace, name), name, key, permit }
 
-  const { code, text, ...details } = await unlock(keyspace, target, options)
-  print(options.json ? JSON.stringify({ code, key, permit, ...details, text }) : text)
+  const states = await readKey(target.nodes, target.redisKey)
+  const foundKey = listTakenPermits(states).length > 0 ? key : undefined
+
+  const { code, text, ...details } = await unlock(keyspace, states, target, options)
+  print(options.json ? JSON.stringify({ code, key: foundKey, permit, ...details, text }) : text)
   return code
 }
 
-async function unlock(keyspace: Keyspace, target: Target, options: CommonOptions & UnlockOptions): Promise<Outcome> {
+async function unlock(
+  keyspace: Keyspace,
+  states: KeyState[],
+  target: Target,
+  options: CommonOptions & UnlockOptions,
+): Promise<Outcome> {
   const { nodes, redisKey, name, key, permit } = target
-  const states = await readKey(nodes, redisKey)
 
   const failures = states.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
   const replyCount = nodes.length - failures.length
   if (replyCount <= nodes.length / 2) {
-    const summary = `Only ${replyCount} of ${nodes.length} nodes replied for ${key}, so nothing was changed.`
+    const summary = `Only ${replyCount} of ${nodes.length} nodes replied, so nothing was changed.`
     const lines = [summary, ...formatDefinitions(failures), await findClusterHint(nodes)]
     return { code: 2, text: lines.filter((line) => line !== undefined).join('\n') }
   }
@@ -150,9 +157,9 @@ async function explainFreePermit(
   target: Target,
   options: CommonOptions & UnlockOptions,
 ): Promise<Outcome> {
-  const { nodes, name, key } = target
+  const { nodes, name } = target
   const taken = listTakenPermits(states)
-  if (taken.length === 0 && looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock', key) }
+  if (taken.length === 0 && looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock') }
   if (taken.length > 0 && options.permit === undefined) {
     return { code: 1, text: `Permit 0 is free, and these are taken: ${taken.join(', ')}. Choose one with --permit.` }
   }
@@ -160,7 +167,7 @@ async function explainFreePermit(
   const doubledPrefixHint = await findDoubledPrefixHint(keyspace, name)
   if (doubledPrefixHint !== undefined) return { code: 1, text: doubledPrefixHint }
 
-  const lines = [`${key} is free.`, await findClusterHint(nodes), await findOtherPrefixHint(target)]
+  const lines = ['The key is free.', await findClusterHint(nodes), await findOtherPrefixHint(target)]
   return { code: 0, text: lines.filter((line) => line !== undefined).join('\n') }
 }
 

@@ -2,6 +2,7 @@
 // the form `<name> must <expected>; got <actual>`, so `expected` begins with a verb, as in "be a string".
 
 import { describeType, describeValue } from './describe'
+import { withDetail } from './detail'
 
 export type ArgErrorCode = 'ERR_INVALID_ARG_TYPE' | 'ERR_INVALID_ARG_VALUE' | 'ERR_OUT_OF_RANGE'
 
@@ -30,6 +31,12 @@ export function outOfRange(name: string, expected: string, actual: unknown): Arg
 /** A `TypeError` that leaves the value out, because it is a secret or an address that may contain a password. */
 export function invalidArgRedacted(name: string, expected: string): ArgError {
   return withCode(TypeError, 'ERR_INVALID_ARG_VALUE', `${name} must ${expected}`)
+}
+
+/** A `TypeError` for strings that may reach the log but no client, such as keys. Only its `detail` quotes them. */
+export function invalidArgPrivate(name: string, expected: string, ...actual: string[]): ArgError {
+  const error = invalidArgRedacted(name, expected)
+  return withDetail(error, `${error.message}; got ${actual.map(describeValue).join(' and ')}`)
 }
 
 /** The general form, for callers that describe the actual value themselves. */

@@ -5,6 +5,7 @@
 // an error is a registered symbol (`Symbol.for`), and nothing depends on the identity of a class.
 
 import type { LockKey, LostReason, Vote } from '../types'
+import { withDetail } from './detail'
 import { NO_VOTES } from './votes'
 
 /** The properties that the constructor of a {@link LockError} accepts. */
@@ -72,12 +73,11 @@ export class LockError extends Error {
     super(message, cause === undefined ? undefined : { cause })
 
     this.code = new.target.code // static, so that a user's subclass inherits it
-    this.detail = detail
+    withDetail(this, detail)
     this.key = key
     this.attempts = attempts
     if (retryAfter !== undefined) this.retryAfter = retryAfter
     this.votes = Object.isFrozen(votes) ? votes : Object.freeze([...votes])
-    showDetailInStack(this)
   }
 
   /**
@@ -89,13 +89,6 @@ export class LockError extends Error {
   get codeFrame(): string {
     return this.detail
   }
-}
-
-/** Some loggers and test runners print only the stack of an error, and others its message and its properties. */
-function showDetailInStack(error: LockError): void {
-  const { stack, message, detail } = error
-  // With an `Error.prepareStackTrace` of the application's, the stack can be anything.
-  if (typeof stack === 'string') error.stack = stack.replace(message, () => detail)
 }
 
 /** Other callers held the lock or competed for it until the call's `wait` ended. Try again later, or skip the work. */
@@ -250,7 +243,7 @@ export async function rejectWithAsyncStack(createError: () => LockError): Promis
 
   const error = withoutStack(createError)
   Error.captureStackTrace(error, rejectWithAsyncStack) // leaves out our own frames
-  showDetailInStack(error)
+  withDetail(error, error.detail)
   throw error
 }
 

@@ -26,6 +26,7 @@ import {
   RedlockClosedError,
 } from './classes'
 import { quote } from './describe'
+import { withDetail } from './detail'
 import { type Fault, formatFault } from './faults'
 import { countVotes, formatCauses, formatMode, formatVotes, type Holder, isRevoked } from './votes'
 
@@ -419,8 +420,9 @@ export function ticketWastedError(key: LockKey, attempts: number): LockLostError
 }
 
 export function wrongTicketError(key: LockKey): ArgError {
-  const expected = `be for the key ${formatKeys(key)}, but it is for another key, keyPrefix or setting of sharded`
-  return invalidArgRedacted('ticket', expected)
+  const expected = (ownKey: string) => `be for ${ownKey}, but it is for another key, keyPrefix or setting of sharded`
+  const error = invalidArgRedacted('ticket', expected('the key of the call'))
+  return withDetail(error, `ticket must ${expected(`the key ${formatKeys(key)}`)}`)
 }
 
 export function lostBeforeTransferError(loss: Loss): LockLostError {
@@ -436,7 +438,8 @@ export function transferUnconfirmedError(key: LockKey, votes: readonly Vote[]): 
 
 /** A mistake in the caller's code, which leaves the lock as it is. */
 export function notTransferableError(key: LockKey, explanation: string): TypeError {
-  return Object.assign(new TypeError(couldNotTransfer(key, explanation)), { code: 'ERR_INVALID_STATE' })
+  const error = new TypeError(`could not transfer the lock: ${explanation}`)
+  return withDetail(Object.assign(error, { code: 'ERR_INVALID_STATE' }), couldNotTransfer(key, explanation))
 }
 
 // -- Fencing

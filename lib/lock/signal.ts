@@ -3,6 +3,8 @@
 import { formatKeys } from '../errors/messages'
 import type { LockKey } from '../types'
 
+const RELEASED = 'has been released. Finish all work that uses its signal before the release'
+
 /**
  * The reason of a signal whose holder has ended the lock. Its name and code are those of the AbortError of Node.js.
  *
@@ -11,15 +13,18 @@ import type { LockKey } from '../types'
 export class ReleasedError extends Error {
   override readonly name = 'AbortError'
   readonly code = 'ABORT_ERR'
+  /** The message with the key, as in a `LockError`. */
+  readonly detail: string
 
   constructor(key: LockKey) {
-    const message = `the lock ${formatKeys(key)} has been released. Finish all work that uses its signal before the release`
-
     // Unlike an assignment, `Reflect.set` does not throw if `Error` is frozen.
     const { stackTraceLimit } = Error
     Reflect.set(Error, 'stackTraceLimit', 0)
-    super(message)
+    super(`the lock ${RELEASED}`)
     Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
+
+    this.detail = `the lock ${formatKeys(key)} ${RELEASED}`
+    this.stack = `${this.name}: ${this.detail}`
   }
 }
 

@@ -1,8 +1,9 @@
 // Validates lock keys and the key prefix. Keys are never escaped or normalized: a node receives the prefix followed by
 // the key, exactly as other Redlock clients send it, so that their locks and ours exclude each other.
 
-import { argError, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
-import { describeValue } from '../errors/describe'
+import { argError, invalidArgPrivate, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import { quote } from '../errors/describe'
+import { withDetail } from '../errors/detail'
 import { loadNative } from '../runtime/load-native'
 import { getGroup } from '../storage/partitions'
 
@@ -49,13 +50,7 @@ export function validateSameGroup(keys: readonly string[]): void {
   const expected =
     'have the same {group} in each of its keys, because with sharded: true a lock is on one shard. ' +
     "Write them like ['{shop:7}:cart', '{shop:7}:stock'], also where you lock one of them alone"
-  throw argError(
-    TypeError,
-    'ERR_INVALID_ARG_VALUE',
-    'key',
-    expected,
-    [first, outsider].map((key) => describeValue(key)).join(' and '),
-  )
+  throw invalidArgPrivate('key', expected, first, outsider)
 }
 
 /** The prefix follows the same rules as a key, except that it may be empty. */
@@ -72,15 +67,14 @@ export function validateKey(key: unknown, name = 'key'): asserts key is string {
   if (typeof key !== 'string') throw invalidArgType(name, expectKey(), key)
   if (key.length === 0) throw invalidArgValue(name, expectKey(), key)
   if (key.length * MAX_BYTES_PER_UNIT > loadNative().MAX_KEY_BYTES) validateByteLength(name, key)
-  if (key.includes(RESERVED_INFIX)) throw invalidArgValue(name, `not contain "${RESERVED_INFIX}"`, key)
-  if (!key.isWellFormed()) throw invalidArgValue(name, 'be well-formed text, without lone surrogates', key)
+  if (key.includes(RESERVED_INFIX)) throw invalidArgPrivate(name, `not contain "${RESERVED_INFIX}"`, key)
+  if (!key.isWellFormed()) throw invalidArgPrivate(name, 'be well-formed text, without lone surrogates', key)
 }
 
 function validateByteLength(name: string, key: string): void {
   const bytes = Buffer.byteLength(key)
   if (bytes <= loadNative().MAX_KEY_BYTES) return
 
-  const error = outOfRange(name, expectKey(), key)
-  error.message += ` (${bytes} bytes)`
-  throw error
+  const error = argError(RangeError, 'ERR_OUT_OF_RANGE', name, expectKey(), `${bytes} bytes`)
+  throw withDetail(error, `${error.message}: ${quote(key)}`)
 }

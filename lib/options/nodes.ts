@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path/posix'
 import type { HostConfig, NodeConfig, SentinelConfig } from '../../src/binding/binding'
-import { invalidArgRedacted, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
+import { invalidArgPrivate, invalidArgRedacted, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
 import {
   isObject,
   type UnknownObject,
@@ -160,7 +160,7 @@ export function validateSharded(
   labels = { nodes: 'nodes', keyPrefix: 'keyPrefix', sharded: 'sharded: true' },
 ): void {
   if (/[{}]/.test(keyPrefix)) {
-    throw invalidArgValue(
+    throw invalidArgPrivate(
       labels.keyPrefix,
       `have no braces with ${labels.sharded}, which adds its own hash tags`,
       keyPrefix,

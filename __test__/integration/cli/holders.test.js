@@ -101,7 +101,7 @@ describe('quorlock list, inspect, unlock', () => {
       [...held, ['lock:theirs', 0, 1], ['lock:endless', 0, 1]],
     )
     const { stdout, code } = await quorlock(cluster.urls, 'list', 'nothing:*')
-    assert.deepEqual([stdout, code], ['No locks match "nothing:*".\n', 0])
+    assert.deepEqual([stdout, code], ['No locks match the pattern.\n', 0])
   })
 
   test('quorlock list and inspect still show a lock with one of three servers down, and exit with 2 with two down', async (t) => {
@@ -216,9 +216,9 @@ describe('quorlock list, inspect, unlock', () => {
     for (const pattern of [`${base}-*`, `${base}-?`, `${base}-[0-9]`]) {
       const { code, stdout } = await quorlock(cluster.urls, 'unlock', pattern, '--yes')
       assert.equal(code, 1, stdout)
-      assert.match(stdout, /^No lock has exactly the key .* takes one key, not a pattern\. .*npx quorlock list/)
+      assert.match(stdout, /^No lock has exactly this key, .* takes one key, not a pattern\. .*npx quorlock list/)
     }
-    assert.match((await quorlock(cluster.urls, 'inspect', `${base}-*`)).stdout, /^No lock has exactly the key /)
+    assert.match((await quorlock(cluster.urls, 'inspect', `${base}-*`)).stdout, /^No lock has exactly this key/)
 
     await redlock.acquire(`${base}-*`, 60_000)
     await waitUntilOnAllNodes(cluster, `${base}-*`)
@@ -235,7 +235,7 @@ describe('quorlock list, inspect, unlock', () => {
     const redlock = await connectAllNodes(t, urls, { keyPrefix: 'shop:' })
     await redlock.acquire(key, 30_000)
     const hint = 'The keyPrefix "shop:" is also in use. To see its locks, pass --prefix.'
-    assert.equal((await quorlock(urls, 'unlock', key, '--yes')).stdout, `${key} is free.\n${hint}\n`)
+    assert.equal((await quorlock(urls, 'unlock', key, '--yes')).stdout, `The key is free.\n${hint}\n`)
     assert.ok((await quorlock(urls, 'inspect', key)).stdout.startsWith(`FREE\n${hint}\n`))
     assert.match((await quorlock(urls, 'inspect', key, '--prefix', 'shop:')).stdout, /^HELD by /)
   })

@@ -9,7 +9,7 @@ const { spawn } = require('node:child_process')
 const { once } = require('node:events')
 const { text } = require('node:stream/consumers')
 const { startCluster } = require('../../faults/fault')
-const { Redlock } = require('../../helpers/quorlock')
+const { connectAllNodes, Redlock } = require('../../helpers/quorlock')
 const { RedisServer, getRedisSkipReason } = require('../../../testbed/redis-server')
 const { waitFor } = require('../../../testbed/wait')
 const { main, quorlock } = require('./command')
@@ -73,7 +73,6 @@ test('the command line refuses a node in the wrong place, and never prints its p
   for (const [words, message] of [
     [['list', '--nodes', a, b], several],
     [['list', a], several],
-    [['list', '--', a], several],
     [['list', `QUORLOCK_NODES=${a}`], several],
     [['list', 'unix:///tmp/none.sock?password=S3cret'], several],
     [['inspect', 'key', '--prefix', a], several],
@@ -82,12 +81,6 @@ test('the command line refuses a node in the wrong place, and never prints its p
     [['unlock', '--nodes', 'localhost:1', 'redis-2:1'], several],
     [['unlock', '--nodes', 'redis://127.0.0.1:1', '127.0.0.1:2'], several],
     [['list', '--nodes', 'redis://127.0.0.1:1', ',redis://127.0.0.1:2'], several],
-    [['list', '--', ':S3cret@redis-2:6379'], several],
-    [['list', '--', 'redis://S3cret@redis-2'], several],
-    [['list', 'redis-2:6379,password=S3cret'], several],
-    [['list', '--', 'rediss://redis-2?ssl_password=S3cret'], several],
-    [['list', 'redis-2:26379?sentinelPassword=S3cret'], several],
-    [['list', '--', 'unix://:S3cret/x@/run/redis.sock'], several],
     [['doctor', `--nodes ${a}`], /begins with --nodes\. An option and its value are two arguments/],
     [['doctor', `--nodes${a}`], /unknown option/],
     [['doctor', `--node=${a}`], /unknown option --node\n/],
@@ -103,11 +96,36 @@ test('the command line refuses a node in the wrong place, and never prints its p
   }
 })
 
+test('the command line prints no argument that has matched nothing, however a password is spelled in it', async (t) => {
+  const { urls } = await startCluster(t)
+  const slips = ['default:S3cret@redis-2:6379', 'rediss://redis-2?ssl_password=S3cret', 'S3cret*']
+  const invalid = ['S3cret quorlock:', 'S3cret'.repeat(100)]
+
+  const runs = []
+  for (const command of [['list'], ['inspect'], ['unlock', '--yes']]) {
+    for (const slip of [...slips, ...invalid]) runs.push([urls, ...command, '--', slip])
+    runs.push([urls, ...command, '--json', slips[0]], [['redis://127.0.0.1:1'], ...command, slips[0]])
+    runs.push([urls, ...command, '--json', '--prefix', slips[0], 'key'])
+  }
+  runs.push(
+    [urls, 'doctor', '--prefix', slips[0]],
+    [['redis://127.0.0.1:1?addr=127.0.0.1:2'], 'list', '--prefix', slips[0]],
+  )
+
+  for (const [nodes, ...words] of runs) {
+    const { stdout, stderr } = await quorlock(nodes, ...words)
+    assert.notEqual(stdout + stderr, '')
+    assert.doesNotMatch(stdout + stderr, /S3cret/, words.join(' '))
+  }
+})
+
 test('the command line counts every --nodes, and takes a key that contains a URL', async (t) => {
   const { urls } = await startCluster(t)
   const nodes = urls.flatMap((url) => ['--nodes', url])
+  const redlock = await connectAllNodes(t, urls)
 
   for (const words of [['lock:https://example.com:8443/@ann'], ['--', 'redis://cache']]) {
+    await redlock.acquire(words.at(-1), 60_000)
     const { key, nodes: asked } = JSON.parse((await quorlock([], 'inspect', '--json', ...nodes, ...words)).stdout)
     assert.deepEqual([key, asked.length], [words.at(-1), 3])
   }

@@ -41,7 +41,7 @@ test('the health check reports up, degraded or down as Redis servers stop respon
   t.after(() => app.close())
   await app.listen(0, '127.0.0.1')
   const { port } = app.getHttpServer().address()
-  type Answer = { http: number; voting?: number; status?: string; degraded?: boolean; nodes?: Record<string, string> }
+  type Answer = { http: number; voting?: number; status?: string; degraded?: boolean; nodes?: string[] }
   const check = async (): Promise<Answer> => {
     const response = await fetch(`http://127.0.0.1:${port}/health`)
     const { details } = (await response.json()) as { details: { redlock: Record<string, unknown> } }
@@ -59,9 +59,8 @@ test('the health check reports up, degraded or down as Redis servers stop respon
   }
   // New servers are trusted only once their records have been read, which needs a quorum of them to answer.
   await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
-  const { nodes: shown, ...rest } = await waitForVotingNodes(3)
-  assert.deepEqual(rest, { http: 200, status: 'up', voting: 3, quorum: 2 })
-  assert.deepEqual(Object.values(shown ?? {}), ['up', 'up', 'up'])
+  const healthy = { http: 200, status: 'up', voting: 3, quorum: 2, nodes: ['up', 'up', 'up'] }
+  assert.deepEqual(await waitForVotingNodes(3), healthy, 'the answer names no server')
 
   nodes[2]?.pause()
   const half = await waitForVotingNodes(2)
@@ -116,14 +115,12 @@ test('with sharded, the health check lists each shard, and reports degraded whil
     await waitFor(hasExpectedVotes, { what: `${count} shards vote` })
     return answer
   }
-  const toNodes = (...states: string[]) =>
-    Object.fromEntries(primaries.map(({ port }, i) => [`127.0.0.1:${port}`, states[i]]))
   await app.get(RedlockService, { strict: false }).connect({ timeout: 60_000 })
   assert.deepEqual(await waitForVotingShards(3), {
     status: 'up',
     voting: 3,
     quorum: 1,
-    nodes: toNodes('up', 'up', 'up'),
+    nodes: ['up', 'up', 'up'],
   })
 
   await primaries[1]?.kill()
@@ -131,7 +128,7 @@ test('with sharded, the health check lists each shard, and reports degraded whil
   await waitFor(() => app.get(RedlockService, { strict: false }).stats().nodes.some(isDown))
   const { status, degraded, nodes } = await waitForVotingShards(2)
   assert.deepEqual([status, degraded], nest === 12 ? ['degraded', undefined] : ['up', true])
-  assert.deepEqual(nodes, toNodes('up', 'down', 'up'))
+  assert.deepEqual([...(nodes as string[])].sort(), ['down', 'up', 'up'])
 
   for (const server of primaries) await server.kill()
   assert.equal((await waitForVotingShards(0)).status, 'down')

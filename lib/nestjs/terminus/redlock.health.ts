@@ -86,8 +86,8 @@ export class RedlockHealthIndicator {
    *   status, so there the status is `up`, with `degraded: true` in the details
    * - `down` if there is no quorum or the application is shutting down, which gives the HTTP status 503
    *
-   * The details contain `voting` (the number of nodes that can vote), `quorum`, and `nodes`, which maps the name of
-   * each node to `up`, `down`, `quarantined` or `refusing`. With `sharded: true`, the nodes are the shards, and the
+   * The details contain `voting` (the number of nodes that can vote), `quorum`, and `nodes`, an array with the state
+   * of each node: `up`, `down`, `quarantined` or `refusing`. With `sharded: true`, the nodes are the shards, and the
    * status is `degraded` as long as at least one of them grants locks.
    *
    * @param key The name of this check in the result. The default is `'redlock'`.
@@ -115,21 +115,20 @@ export class RedlockHealthIndicator {
     // The option `redlock` also accepts objects that have only the public methods.
     const nodeControl = getControl(instance)?.nodes
 
-    let nodes: Record<string, NodeHealth>
+    let states: NodeHealth[]
     try {
       // A node replies in order, so its state reflects the probe by the time that the inspection ends.
       nodeControl?.probeWrites()
       const inspections = await (nodeControl?.inspectEverywhere(PROBE_KEY) ?? instance.inspectLock(PUBLIC_PROBE_KEY))
-      nodes = getHealthByNode(inspections, instance.stats())
+      states = getStates(inspections, instance.stats())
     } catch (error) {
       // This usually means that the instance is closing.
       const { code, message } = error as NodeJS.ErrnoException
       return indicator.down({ message: code ?? message })
     }
 
-    const states = Object.values(nodes)
     const voting = countVoters(states, instance.stats())
-    const details = { voting, quorum: instance.stats().quorum, nodes }
+    const details = { voting, quorum: instance.stats().quorum, nodes: states }
 
     if (voting < details.quorum) return indicator.down(details)
     if (states.every((state) => state === 'up')) return indicator.up(details)
@@ -151,10 +150,10 @@ function countVoters(states: NodeHealth[], { nodes, quorum, hasQuorum }: Stats):
   return states.filter((state) => state === 'up' || (doQuarantinedVote && state === 'quarantined')).length
 }
 
-/** The result leaves out the nodes' error messages, because health endpoints are often public. */
-function getHealthByNode(inspections: readonly Inspection[], { nodes }: Stats): Record<string, NodeHealth> {
+/** The result leaves out the nodes' names and error messages, because health endpoints are often public. */
+function getStates(inspections: readonly Inspection[], { nodes }: Stats): NodeHealth[] {
   const states = new Map(nodes.map(({ name, state }) => [name, state]))
-  return Object.fromEntries(inspections.map((probe) => [probe.node, getNodeHealth(states.get(probe.node), probe)]))
+  return inspections.map((probe) => getNodeHealth(states.get(probe.node), probe))
 }
 
 /** A shard has no `state` if it has lost its slots since the probe. */
