@@ -144,7 +144,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     this.#pending.rejectAll((_operation, key) => closedError(key))
   }
 
-  /** Closing the in-memory engine revokes its locks, and each lease then ends its transaction. */
+  /** Closing the in-memory engine revokes its locks, which each lease then reports as a loss. */
   close(options: api.CloseOptions): Promise<void> {
     return this.#memory.close(options)
   }
@@ -204,7 +204,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
     let backoffMs = retry.retryDelay
     let retriesLeft = retry.retries?.count ?? Infinity
-    let sharedByOthers: string | null = null
+    let sharedByOthers: readonly string[] | null = null
 
     // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
     const lastRetryAt = now() + (retry.retries?.totalDelay ?? 0)

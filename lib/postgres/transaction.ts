@@ -18,8 +18,7 @@ export interface AdvisoryLocks {
 
 /** Makes an attempt wait inside Postgres for locks that others hold in shared mode. */
 export interface BlockingWait {
-  /** The ids of those locks, separated by commas. */
-  readonly ids: string
+  readonly ids: readonly string[]
   readonly timeoutMs: number
   readonly signal: AbortSignal
 }
@@ -27,14 +26,19 @@ export interface BlockingWait {
 export interface AttemptResult {
   /** Null if someone else holds one of the locks. */
   readonly transaction: Transaction | null
-  /** The ids of the locks whose shared holders kept an exclusive attempt out, separated by commas. */
-  readonly sharedByOthers: string | null
+  /**
+   * If shared holders have kept an exclusive attempt out, the ids of the locks that the next should wait for. They
+   * include those that this one has waited for, or readers would take each back while the call waits for another.
+   */
+  readonly sharedByOthers: readonly string[] | null
 }
 
 /** The one row that the last statement of `buildAttemptSql` returns. */
 interface AttemptRow {
-  locked: boolean
-  sharers: string | null
+  /** The id of the first lock that was unavailable. */
+  refused: string | null
+  /** Whether the holders of that lock share it. */
+  shared: boolean | null
   replica: boolean
 }
 
@@ -106,17 +110,20 @@ export class Transaction {
     }
 
     const { rows } = (reply as QueryResult[]).at(-1) as QueryResult
-    const { locked, sharers, replica }: AttemptRow = rows[0]
+    const { refused, shared, replica }: AttemptRow = rows[0]
     if (replica) {
       // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
       transaction.#destroy()
       throw voteError('NOT_MASTER', 'this server is a replica')
     }
 
-    if (locked) transaction.#scheduleKeepAlive()
-    else await transaction.end()
+    if (refused === null) {
+      transaction.#scheduleKeepAlive()
+      return { transaction, sharedByOthers: null }
+    }
 
-    return { transaction: locked ? transaction : null, sharedByOthers: locks.shared ? null : sharers }
+    await transaction.end()
+    return { transaction: null, sharedByOthers: shared && !locks.shared ? [...(wait?.ids ?? []), refused] : null }
   }
 
   static async #connect(pool: Pool, answerTimeoutMs: number): Promise<Transaction> {
@@ -222,22 +229,22 @@ export class Transaction {
 }
 
 /**
- * Builds the statements that begin the transaction and try each lock. If a lock is unavailable, they also try it in
- * shared mode, which succeeds if its holders share it.
+ * Builds the statements that begin the transaction and try the locks. If one is unavailable, they also try it in shared
+ * mode, which succeeds if its holders share it.
+ *
+ * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
+ * could each get some of them, and both fail.
  */
 function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | null): string {
-  const tryLock = shared ? 'pg_try_advisory_xact_lock_shared(k)' : 'pg_try_advisory_xact_lock(k)'
+  const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
+  const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN '${id}'`)
 
   return `
       BEGIN ISOLATION LEVEL READ COMMITTED;
       ${KEEP_ALIVE_SQL};
       ${wait === null ? '' : buildWaitSql(wait)}
-      SELECT bool_and(holder = 'us') AS locked, string_agg(k::text, ',') FILTER (WHERE holder = 'sharers') AS sharers,
-        pg_is_in_recovery() AS replica
-      FROM (
-        SELECT k, CASE WHEN ${tryLock} THEN 'us' WHEN pg_try_advisory_xact_lock_shared(k) THEN 'sharers' ELSE 'another' END AS holder
-        FROM unnest('{${ids}}'::bigint[]) AS k
-      ) AS tried`
+      SELECT refused, pg_try_advisory_xact_lock_shared(refused::bigint) AS shared, pg_is_in_recovery() AS replica
+      FROM (SELECT CASE ${tries.join(' ')} END AS refused) AS tried`
 }
 
 /**
