@@ -49,6 +49,9 @@ export class PostgresLease extends Lease {
   readonly #callAttempts: CallAttempts
   /** When the first TTL ends. With `holdForTtl`, the lock is kept until then. */
   readonly #keepUntil: number
+  /** When the lock expires, unless it is renewed. */
+  #expiresAt: number
+  #cancelExpiry: (() => void) | undefined
   #endPromise: Promise<'released' | 'unknown'> | null = null
   #isLost = false
   /** Whether the holder is done, and the lock only stays taken because of `holdForTtl`. */
@@ -62,6 +65,7 @@ export class PostgresLease extends Lease {
     this.#localLock = localLock
     this.#callAttempts = callAttempts
     this.#keepUntil = now() + request.ttl
+    this.#expiresAt = request.renew ? Infinity : this.#keepUntil
 
     ttlLock.signal.addEventListener('abort', () => this.poll(), { once: true })
     transaction.onBroken = () => this.poll()
@@ -77,9 +81,16 @@ export class PostgresLease extends Lease {
     if (reason === undefined || this.#endPromise !== null) return
 
     this.#isLost = true
-    const isNewLoss = !this.#isHeldForTtl && this.markLost(reason, NO_VOTES)
-    this.#end()
+    const isNewLoss = !this.#isHeldForTtl && !this.isDetached && this.markLost(reason, NO_VOTES)
+    if (reason === 'closed' && !this.#isHeldForTtl) this.#endAtExpiry()
+    else this.#end()
     if (isNewLoss) this.reportLoss(reason)
+  }
+
+  /** The holder may still be writing, so unless it releases the lock, the next one has to wait as it would in Redis. */
+  #endAtExpiry(): void {
+    const remainingMs = Math.max(0, Math.min(this.ttl, this.#expiresAt - now()))
+    this.#cancelExpiry ??= systemClock.after(remainingMs, () => this.#end(), { unref: true })
   }
 
   /** Extends the TTL lock once Postgres has confirmed that the transaction is still open. */
@@ -89,8 +100,10 @@ export class PostgresLease extends Lease {
       .then(() => this.#ttlLock.extend(ttl))
       .catch(() => this.poll())
 
-    if (this.isHeld) this.finishExtension(ttl)
-    else this.failExtension()
+    if (!this.isHeld) return this.failExtension()
+
+    if (this.#expiresAt !== Infinity) this.#expiresAt = now() + ttl
+    this.finishExtension(ttl)
   }
 
   protected async releaseInStore(): Promise<api.ReleaseResult> {
@@ -112,9 +125,11 @@ export class PostgresLease extends Lease {
     return 'heldForTtl'
   }
 
-  /** A lock in Postgres has no expiry of its own. */
   protected letExpireInStore(): boolean {
-    return false
+    if (this.#endPromise !== null) return false
+
+    this.#endAtExpiry()
+    return true
   }
 
   protected transferInStore(): never {
@@ -132,6 +147,7 @@ export class PostgresLease extends Lease {
    * Releases the local lock only after Postgres has replied, so that the next call does not find the key still locked.
    */
   #end(): Promise<'released' | 'unknown'> {
+    this.#cancelExpiry?.()
     this.#endPromise ??= this.#transaction
       .end()
       .then(

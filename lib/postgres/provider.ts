@@ -156,9 +156,11 @@ export class PostgresLockProvider extends BaseLockProvider<false> {
   }
 
   /**
-   * Rejects new and waiting calls, waits up to `timeout` milliseconds for the holders, and then releases their locks.
-   * Unlike {@link Redlock.close}, it also ends the locks that are being kept because of `holdForTtl: true`. The pool
-   * stays open, so you have to end it yourself.
+   * Rejects new and waiting calls, waits up to `timeout` milliseconds for the holders, and then aborts their signals. Such
+   * a holder keeps its key and its connection until it is done, for up to one more TTL. Unlike {@link Redlock.close},
+   * this also ends the locks that are being kept because of `holdForTtl: true`.
+   *
+   * The pool stays open, so you have to end it yourself. `pool.end()` waits for those connections.
    *
    * @throws {TypeError | RangeError} if an option is invalid
    *

@@ -358,6 +358,8 @@ export interface WithLockOptions extends AcquireOptions {
    * longer: with the default options, by up to 1.1 s plus 1% of the TTL. If it ends during the work, the lock
    * lasts for a whole TTL from its last renewal.
    *
+   * In Postgres, the lock cannot outlive `close()` or its process, and occupies a connection for the whole TTL.
+   *
    * A third-party API counts your requests when they arrive, so to stay within its rate limit, add the time that a
    * request may take to get there to the TTL.
    *

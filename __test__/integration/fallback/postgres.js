@@ -23,17 +23,31 @@ function usePostgres() {
   return server
 }
 
+/** The connections that are checked out of each pool. */
+const busyClients = new WeakMap()
+
 /** Opens a pool that is ended after test `t`. Errors of its idle connections are ignored. */
 function openPool(t, url, options = {}) {
   const pool = makePool(url, options)
-  t.after(() => pool.end())
+  t.after(() => endPool(pool))
   return pool
 }
 
 function makePool(url, options) {
   const pool = new Pool({ connectionString: url, max: 10, ...options })
   pool.on('error', () => {})
+
+  const clients = new Set()
+  busyClients.set(pool, clients)
+  pool.on('acquire', (client) => clients.add(client)).on('release', (_error, client) => clients.delete(client))
   return pool
+}
+
+/** Ends a pool without waiting for the TTL of the locks that a test has not released. */
+function endPool(pool) {
+  const ended = pool.end()
+  for (const client of busyClients.get(pool)) client.connection.stream.destroy()
+  return ended
 }
 
 /**
@@ -45,7 +59,7 @@ function openProvider(t, url, options = {}, poolOptions = {}) {
   const provider = new PostgresLockProvider({ pool, answerTimeout: 20_000, ...options })
   t.after(async () => {
     await provider.close({ timeout: 0 })
-    await pool.end()
+    await endPool(pool)
   })
   return { provider, pool }
 }

@@ -211,7 +211,7 @@ test('a call that Postgres does not answer in time is refused, and leaves no loc
   await waitFor(async () => (await countAdvisoryLocks(admin)) === 0)
 })
 
-test('PostgresLockProvider.close() rejects waiting calls and ends held locks, but leaves the pool open', async (t) => {
+test('PostgresLockProvider.close() rejects waiting calls and aborts the signals of holders, but leaves the pool open', async (t) => {
   const { provider, pool } = openProvider(t, pg.url)
   const key = uniqueKey()
   const lock = await provider.acquire(key, 60_000)
@@ -221,8 +221,63 @@ test('PostgresLockProvider.close() rejects waiting calls and ends held locks, bu
   await withTimeout(20_000, closing)
   assert.equal(lock.signal.reason.reason, 'closed')
   await assert.rejects(provider.tryAcquire(key, 1000), RedlockClosedError)
+  assert.equal(await lock.release(), 'expired')
   await waitFor(async () => (await countAdvisoryLocks(pool)) === 0)
   assert.equal((await pool.query('SELECT 1 AS one')).rows[0].one, 1)
+})
+
+test('after the timeout of close(), a Postgres lock keeps rivals out until its function has ended', async (t) => {
+  const [{ provider, pool }, { provider: rival }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
+  const key = uniqueKey()
+
+  const outcome = await provider.withLock(key, 60_000, async (lock) => {
+    await provider.close({ timeout: 0 })
+    assert.deepEqual([lock.isHeld, lock.signal.reason.reason], [false, 'closed'])
+    await pool.query('SELECT pg_sleep(0.2)')
+    return rival.tryAcquire(key, 5000)
+  })
+
+  assert.equal(outcome, null)
+  assert.notEqual(await rival.tryAcquire(key, 5000), null)
+})
+
+test('after the timeout of close(), a Postgres lock keeps rivals out until its deferred release', async (t) => {
+  const [{ provider, pool }, { provider: rival }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
+  const key = uniqueKey()
+  let release
+  await provider.withLock(key, 60_000, () => {}, { deferRelease: (given) => (release = given) })
+
+  await provider.close({ timeout: 0 })
+  await pool.query('SELECT pg_sleep(0.2)')
+  assert.equal(await rival.tryAcquire(key, 5000), null)
+
+  release()
+  await rival.withLock(key, 5000, () => {}, { wait: 30_000 })
+})
+
+for (const renew of [true, false]) {
+  test(`after close(), a Postgres lock that is never released ends within its TTL (renew: ${renew})`, async (t) => {
+    const [{ provider }, { provider: rival }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
+    const key = uniqueKey()
+    await provider.acquire(key, 1500, { renew })
+
+    await provider.close({ timeout: 0 })
+    await rival.withLock(key, 5000, () => {}, { wait: 30_000 })
+  })
+}
+
+test('of two simultaneous Postgres try-locks for the same keys, one wins', async (t) => {
+  const providers = [openProvider(t, pg.url).provider, openProvider(t, pg.url).provider]
+
+  for (let tick = 0; tick < 300; tick += 1) {
+    const keys = Array.from({ length: 64 }, uniqueKey)
+    const orders = [keys, keys.toReversed()]
+    const locks = await Promise.all(providers.map((provider, i) => provider.tryAcquire(orders[i], 60_000)))
+
+    const winners = locks.filter((lock) => lock !== null)
+    assert.equal(winners.length, 1, `at tick ${tick}`)
+    await winners[0].release()
+  }
 })
 
 test('when Postgres is killed, locks are lost and waiting calls are refused', async (t) => {
@@ -352,6 +407,7 @@ test('a Postgres lock never runs two queries at once on its connection, even wit
 })
 
 const SHARED = { shared: true, wait: 60_000 }
+const BLOCKED_SESSIONS = "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
 
 test('a writer gets a Postgres lock exclusively, and is not starved by a steady stream of readers', async (t) => {
   const readers = Array.from({ length: 8 }, () => openProvider(t, pg.url).provider)
@@ -380,12 +436,32 @@ test('a writer gets a Postgres lock exclusively, and is not starved by a steady 
   await withTimeout(60_000, Promise.all(loops))
 })
 
+test('a writer for several Postgres keys is not starved by readers who take turns on each of them', async (t) => {
+  const { provider, pool } = openProvider(t, pg.url)
+  const { provider: readers } = openProvider(t, pg.url)
+  const keys = [uniqueKey(), uniqueKey(), uniqueKey()]
+  const locks = await Promise.all(keys.map((key) => readers.acquire(key, 60_000, SHARED)))
+  let isWritten = false
+  const writing = provider.withLock(keys, 20_000, () => (isWritten = true), { wait: 60_000 })
+
+  // Each reader comes back at once, unless the writer has its key or is waiting for it.
+  for (let turn = 0; turn < 50 && !isWritten; turn += 1) {
+    for (const [i, key] of keys.entries()) {
+      await waitFor(async () => isWritten || (await pool.query(BLOCKED_SESSIONS)).rowCount === 1)
+      await locks[i]?.release()
+      locks[i] = await readers.tryAcquire(key, 60_000, { shared: true })
+    }
+  }
+
+  assert.equal(isWritten, true)
+  await writing
+})
+
 /** Resolves to the process ids of the sessions that are waiting for an advisory lock, once there are `count` of them. */
 async function waitForWriters(pool, count) {
-  const blocked = "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
   let rows
   await waitFor(async () => {
-    rows = (await pool.query(blocked)).rows
+    rows = (await pool.query(BLOCKED_SESSIONS)).rows
     return rows.length === count
   })
   return rows.map(({ pid }) => pid)
