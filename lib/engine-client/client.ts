@@ -213,8 +213,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
       toKindFlags(request)
 
     const needsConfig = limit > 1 || maxHold !== undefined || ticket !== undefined || guardedTtl !== undefined
-    if (typeof key === 'string' && !needsConfig && (retry === null || isPlainWait(retry, this.settings.retry))) {
-      return this.#native.acquire(this.#id, key, ttl, flags, retry?.wait)
+    if (keys === null && !needsConfig && (retry === null || isPlainWait(retry, this.settings.retry))) {
+      return this.#native.acquire(this.#id, key as string, ttl, flags, retry?.wait)
     }
 
     // The addon treats an undefined property as an absent one.

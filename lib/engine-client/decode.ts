@@ -94,7 +94,16 @@ export function decodeFailure(
   kind: FailureKind,
   detail: binding.CallDetail,
 ): LockError {
-  return markHolder(createError(client, call, kind, detail), decodeHolder(detail.holder, client.isInMemory)?.holder)
+  const error = createError(client, call, kind, removePrefix(detail, call.request?.primaryPrefix))
+  return markHolder(error, decodeHolder(detail.holder, client.isInMemory)?.holder)
+}
+
+/** Errors name the keys as the user gave them. */
+function removePrefix(detail: binding.CallDetail, prefix: string | undefined): binding.CallDetail {
+  if (prefix === undefined) return detail
+
+  const withOwnKey = <T extends { key?: string }>(part: T): T => ({ ...part, key: part.key?.slice(prefix.length) })
+  return { ...detail, votes: detail.votes.map(withOwnKey), ...(detail.holder && { holder: withOwnKey(detail.holder) }) }
 }
 
 function createError(client: ClientView, call: Call, kind: FailureKind, detail: binding.CallDetail): LockError {
@@ -131,7 +140,8 @@ function createError(client: ClientView, call: Call, kind: FailureKind, detail: 
   if (hasTicket) return ticketLostError(key, failure)
 
   const holder = decodeHolder(detail.holder, client.isInMemory)
-  const isOwn = client.findSlot(key, holder?.shared ? undefined : holder?.holder, holder?.shared) !== undefined
+  const keys = call.request?.keys ?? key
+  const isOwn = client.findSlot(keys, holder?.shared ? undefined : holder?.holder, holder?.shared) !== undefined
 
   const contention = { ...failure, behind, holder, isOwn, idTime, waited }
   return contendedError(key, contention, names.length, native.nodes[0]?.memory, call.request?.holdOptions)

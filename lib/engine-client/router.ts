@@ -42,11 +42,11 @@ export class Router implements RedisSource {
   }
 
   acquire(request: LockRequest): Promise<Lease> {
-    return this.getPartition(request.key).acquire(request)
+    return this.getPartition(request.keys ?? request.key).acquire(request)
   }
 
   tryAcquire(request: LockRequest): Promise<Lease | Refusal> {
-    return this.getPartition(request.key).tryAcquire(request)
+    return this.getPartition(request.keys ?? request.key).tryAcquire(request)
   }
 
   inspect(key: string): Promise<Inspection[]> {

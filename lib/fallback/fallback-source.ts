@@ -222,10 +222,16 @@ export class FallbackSource implements LockSource {
   #toFallbackRequest(request: LockRequest): LockRequest {
     const { method, key, ttl, renew, signal, needsVerdict, holdOptions } = request
     const options = { wait: this.#getWait(request), renew, shared: holdOptions.shared }
-    const parsed = parseRequest(this.#fallback[PARTS]().settings, 'acquire', key, ttl, options)
+    const { settings } = this.#fallback[PARTS]()
+    const parsed = parseRequest(settings, 'acquire', key, ttl, options)
 
     const maxHold = this.#fallbackRedlock === undefined ? undefined : holdOptions.maxHold
-    return { ...parsed, method, signal, needsVerdict, holdOptions: { ...holdOptions, maxHold } }
+    const own = { ...parsed, method, signal, needsVerdict, holdOptions: { ...holdOptions, maxHold } }
+
+    // Applications with different prefixes may share a fallback. One that has the same prefix applies it by itself.
+    const { keyPrefix } = this.#settings.native
+    if (keyPrefix === '' || keyPrefix === settings.namespace) return own
+    return { ...own, primaryPrefix: keyPrefix, keys: [own.keys ?? key].flat().map((name) => keyPrefix + name) }
   }
 
   #getWait({ retry }: LockRequest): number {

@@ -23,8 +23,10 @@ export interface LockRequest extends CommonOptions {
   method: LockMethod
   /** The key as the user gave it, for errors and events. An array is a frozen copy. */
   key: LockKey
-  /** The distinct keys if `key` is an array, or null if it is a string. */
+  /** The distinct keys that the source locks, or null if that is just the string `key`. */
   keys: string[] | null
+  /** Only for a fallback: the `keyPrefix` of the primary, with which all `keys` begin. */
+  primaryPrefix?: string
   ttl: number
   /**
    * Whether the call has its own `wait` or `retryCount`. `tryAcquire` and `tryWithLock` only wait for a holder in that

@@ -45,6 +45,8 @@ export interface Settings {
   readonly clock: Clock
   /** Equal for instances with the same node addresses and key names, which therefore compete for the same locks. */
   readonly scope: string
+  /** What keeps these locks apart from those of other applications: the `keyPrefix`, or the `namespace` in Postgres. */
+  readonly namespace: string
   readonly retry: RetryPolicy
   readonly maxTtl: number
   readonly defaultTtl: number
@@ -115,6 +117,7 @@ export function parseOptions(input: unknown): Settings {
     fakeCluster,
     clock: fakeCluster ?? systemClock,
     scope: JSON.stringify([[...addresses].sort(), keyPrefix, sharded]),
+    namespace: keyPrefix,
     retry,
     maxTtl,
     defaultTtl,

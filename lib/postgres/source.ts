@@ -37,7 +37,6 @@ export interface PostgresSettings extends Settings {
   /** The address of the in-memory node for local locks and TTL locks, which is unique to this provider. */
   readonly memoryNode: string
   readonly pool: pg.Pool
-  readonly namespace: string
   readonly answerTimeoutMs: number
 }
 

@@ -22,8 +22,7 @@ export interface PostgresLockOptions {
   pool: PostgresPool
 
   /**
-   * Locks exclude each other only within the same namespace, which is a string of at most 512 UTF-8 bytes. If this
-   * provider is a fallback, use the `keyPrefix` of the `Redlock`.
+   * Locks exclude each other only within the same namespace, which is a string of at most 512 UTF-8 bytes.
    *
    * @default 'quorlock'
    */

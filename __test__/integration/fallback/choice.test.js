@@ -175,16 +175,35 @@ test("a lock of the 'local' fallback excludes all instances and threads in the p
   assert.ok(await other.tryAcquire(key, 1000))
 })
 
-describe('a fallback gets the keys without the prefix', () => {
+describe('applications with different prefixes share a fallback', () => {
   const pg = usePostgres()
+  const fallbacks = {
+    Postgres: (t, namespace) =>
+      new PostgresLockProvider({ pool: openPool(t, pg.url), answerTimeout: 20_000, namespace }),
+    'a Redlock': (t, keyPrefix) => createRedlock(t, 'memory:shared fallback', { keyPrefix }),
+    'a sharded Redlock': (t, keyPrefix) => createRedlock(t, 'memory:shared fallback', { keyPrefix, sharded: true }),
+  }
 
-  test('a lock from a Postgres fallback also blocks instances with another keyPrefix and direct calls on the same provider', async (t) => {
-    const fallback = new PostgresLockProvider({ pool: openPool(t, pg.url), answerTimeout: 20_000 })
-    const [a, b] = await Promise.all(['a:', 'b:'].map((keyPrefix) => openWithNodesDown(t, { fallback, keyPrefix })))
-    const key = uniqueKey()
-    const lock = await a.acquire(key, 20_000)
-    assert.equal(await b.tryAcquire(key, 20_000), null)
-    assert.equal(await fallback.tryAcquire(key, 20_000), null)
-    await lock.release()
-  })
+  for (const [where, openFallback] of Object.entries(fallbacks)) {
+    const open = (t, keyPrefix, ownPrefix) => openWithNodesDown(t, { fallback: openFallback(t, ownPrefix), keyPrefix })
+
+    test(`in ${where}, a lock excludes only the same prefix, and keeps the key that its caller gave`, async (t) => {
+      const [shop, secondShop, blog] = await Promise.all(['shop:', 'shop:', 'blog:'].map((prefix) => open(t, prefix)))
+      const key = `{${uniqueKey()}}`.padEnd(512, 'x')
+      const keys = [key, key.slice(0, 50)]
+
+      assert.equal((await shop.acquire(key, 20_000)).key, key)
+      assert.equal((await blog.tryAcquire(key, 20_000))?.degraded, true)
+
+      const error = await secondShop.acquire(keys, 20_000, { wait: 0 }).catch((reason) => reason)
+      assert.deepEqual([error.code, error.key], ['ERR_LOCK_CONTENDED', keys])
+      assert.doesNotMatch(error.detail + JSON.stringify(error.votes), /shop:/)
+    })
+
+    test(`${where} does not apply the same prefix twice`, async (t) => {
+      const key = uniqueKey()
+      await (await open(t, 'shop:', 'shop:')).acquire(key, 20_000)
+      assert.equal(await openFallback(t, 'shop:').tryAcquire(key, 20_000), null)
+    })
+  }
 })
