@@ -391,7 +391,9 @@ function createLossError(
 function explainLoss({ reason, votes, messages = LOSS_MESSAGES, unrenewedTtlMs, isTransferred }: Loss): Wording {
   if (reason === 'released' && isTransferred) return say('transfer() has already ended it')
   if (reason === 'expired' && unrenewedTtlMs !== undefined) {
-    return say(`it expired after its ttl of ${unrenewedTtlMs} ms. To have it renewed, pass renew: true`)
+    return say(
+      `it expired after its ttl of ${unrenewedTtlMs} ms. To have it renewed, pass renew: true to acquire or withLock`,
+    )
   }
 
   const allGranted = countVotes(votes, 'granted') === votes.length

@@ -133,13 +133,14 @@ test('the error for a lock that expired without renewal suggests renew: true, an
   const redlock = open(t)
   const { signal } = await redlock.acquire('e', 2000)
   await redlock.advance(2000)
-  const text = 'lost the lock "e": it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
+  const text =
+    'lost the lock "e": it expired after its ttl of 2000 ms. To have it renewed, pass renew: true to acquire or withLock'
   assert.deepEqual([signal.reason.reason, signal.reason.detail], ['expired', text])
 })
 
 test('the errors from extend() and throwIfLost both say that an expired lock reached the end of its TTL, and suggest renew: true', async (t) => {
   const redlock = open(t)
-  const explanation = 'it expired after its ttl of 2000 ms. To have it renewed, pass renew: true'
+  const explanation = 'it expired after its ttl of 2000 ms. To have it renewed, pass renew: true to acquire or withLock'
 
   const lock = await redlock.acquire('e', 2000)
   await redlock.advance(2000)
