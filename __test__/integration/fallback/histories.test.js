@@ -9,7 +9,7 @@ const { inRealTime } = require('../../property/model/backends')
 const { FallbackLock, Redlock } = require('../../helpers/quorlock')
 const { waitFor } = require('../../../testbed/wait')
 const { getUnreachableUrls } = require('./unreachable-nodes')
-const { Pool, PostgresLockProvider, usePostgres } = require('./postgres')
+const { endPool, makePool, PostgresLockProvider, usePostgres } = require('./postgres')
 const { PATIENT } = require('../../helpers/timeouts')
 
 const COUNT = process.env.CI ? 10 : 5
@@ -24,10 +24,10 @@ const fallbacks = {
 
 async function open(provide, name) {
   const nodes = await getUnreachableUrls()
-  const pools = [0, 1].map(() => new Pool({ connectionString: server.url, max: 40 }))
+  const pools = [0, 1].map(() => makePool(server.url, { max: 40 }))
   const clients = pools.map((pool) => new FallbackLock(new Redlock({ nodes }), provide(name, pool)))
   for (const client of clients) await waitFor(() => client.stats().nodes.every(({ state }) => state === 'down'))
-  const closed = () => Promise.all(pools.map((pool) => pool.end()))
+  const closed = () => Promise.all(pools.map(endPool))
   return new Model(clients, { ...inRealTime, fencing: false, hasAllOptions: false, isDegraded: true, closed })
 }
 

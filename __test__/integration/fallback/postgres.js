@@ -73,6 +73,8 @@ async function countAdvisoryLocks(pool) {
 module.exports = {
   startPostgres,
   usePostgres,
+  endPool,
+  makePool,
   openPool,
   openProvider,
   countAdvisoryLocks,
