@@ -1,7 +1,8 @@
 // Turns a program's Redis clients into the quorlock instance that locks on their servers.
 
 import { randomUUID } from 'node:crypto'
-import { type NodeOptions, Redlock as Quorlock, type RedlockOptions } from 'quorlock'
+import { Redlock as Quorlock, type RedlockOptions } from 'quorlock'
+import { askForDatabase, type Client, getPrefix, getSelectedDatabase, toNode } from './clients'
 import type { CompatibleRedisClient } from './types'
 
 const ONE_DAY_MS = 86_400_000
@@ -12,20 +13,14 @@ const NO_HASH_TAG =
   'the same lock. Stop all processes that lock without the prefix first, or see ' +
   'quorlock/docs/reference/migration.md#on-a-redis-cluster'
 
+const DIFFERENT_PREFIXES =
+  'quorlock needs the same key prefix in all clients, but these have different ones. Giving them the same one renames ' +
+  'the keys, so stop all processes that lock with the old prefixes first'
+
 export interface Backend {
   quorlock: Quorlock
   /** The names of the nodes in quorlock's votes, in the order of the clients. */
   nodeNames: string[]
-}
-
-/** What this package reads from the clients of ioredis and node-redis. */
-interface Client extends CompatibleRedisClient {
-  options?: { keyPrefix?: string; prefix?: string; db?: number | string; tls?: NodeOptions['tls'] }
-  isCluster?: boolean
-  /** Only node-redis 3 has this property and the next two. */
-  connection_options?: Pick<NodeOptions, 'host' | 'port' | 'path' | 'family'>
-  auth_user?: string
-  auth_pass?: string
 }
 
 /** A client of ioredis-mock, which has no server. */
@@ -39,8 +34,8 @@ type Clients = readonly [Client, ...Client[]]
 
 interface SharedBackend extends Backend {
   clients: Clients
-  /** The number of the database or, for a mock, the name of the in-memory store. */
-  store: number | string | undefined
+  /** The numbers of the databases or, for a mock, the name of the in-memory store. */
+  store: string
 }
 
 /**
@@ -49,47 +44,42 @@ interface SharedBackend extends Backend {
  */
 const backends = new WeakMap<Client, SharedBackend>()
 
-/** Validates the clients at once, and returns a function that provides the backend for each call. */
-export function openBackend(
-  clients: readonly CompatibleRedisClient[],
-  db: number | undefined,
-): () => Backend | Promise<Backend> {
+/**
+ * Validates the clients at once, and returns a function that provides the backend for each call.
+ *
+ * @param db undefined for the database that each client has selected at the time of the call
+ */
+export function openBackend(clients: readonly CompatibleRedisClient[], db: number | undefined): () => Promise<Backend> {
   const [first, ...others] = clients
   if (first === undefined) throw new Error('Redlock needs at least one client')
   if (isMock(first)) return () => openInMemory(first)
 
-  const backend = openOnServers([first, ...others], db)
-  return () => backend
+  const servers: Clients = [first, ...others]
+  const keyPrefix = getPrefix(first)
+  if (others.some((client) => getPrefix(client) !== keyPrefix)) throw new Error(DIFFERENT_PREFIXES)
+  if (servers[0].isCluster && !/\{[^}]+\}/.test(keyPrefix)) throw new Error(NO_HASH_TAG)
+
+  openOnServers(servers, keyPrefix, db)
+  return async () => {
+    // Otherwise nothing is awaited, because a program may select another database right after its call.
+    const questions = servers.flatMap((client) => askForDatabase(client) ?? [])
+    if (questions.length > 0) await Promise.all(questions)
+
+    return openOnServers(servers, keyPrefix, db)
+  }
 }
 
-function openOnServers(clients: Clients, db: number | undefined): Backend {
-  const [first] = clients
-  const { keyPrefix, prefix = '' } = first.options ?? {}
-  if (first.isCluster && !/\{[^}]+\}/.test(keyPrefix ?? '')) throw new Error(NO_HASH_TAG)
+function openOnServers(clients: Clients, keyPrefix: string, db: number | undefined): Backend {
+  const databases = clients.map((client) => db ?? getSelectedDatabase(client))
 
-  return getSharedBackend(clients, db, {
-    nodes: clients.map((client) => toNode(client, db)),
-    keyPrefix: keyPrefix ?? prefix,
+  return getSharedBackend(clients, String(databases), () => ({
+    nodes: clients.map((client, index) => toNode(client, databases[index])),
+    keyPrefix,
     // A lock that nobody releases outlives its duration by this fraction, which matters for locks that last for hours.
     driftFactor: 0.001,
     // With a `maxTtl` of one day, the default would keep a restarted server from voting for that long.
     restartGuard: 'reclaim',
-  })
-}
-
-function toNode(client: Client, db: number | undefined): NodeOptions {
-  const { options, connection_options: address } = client
-
-  // quorlock reads the settings of every client except node-redis 3 by itself.
-  if (address === undefined) {
-    return db === undefined
-      ? (client as NodeOptions)
-      : Object.create(client, { options: { value: { ...options, db } } })
-  }
-
-  const { host, port, path, family } = address
-  const login = { username: client.auth_user, password: client.auth_pass }
-  return { host, port, path, family, tls: options?.tls, ...login, db: Number(db ?? options?.db ?? 0) }
+  }))
 }
 
 function isMock(client: Client): client is MockClient {
@@ -102,14 +92,14 @@ async function openInMemory(mock: MockClient): Promise<Backend> {
   await mock.set(key, randomUUID(), 'NX')
 
   const store = await mock.get(key)
-  return getSharedBackend([mock], store, { nodes: `memory:${store}` })
+  return getSharedBackend([mock], store, () => ({ nodes: `memory:${store}` }))
 }
 
-function getSharedBackend(clients: Clients, store: SharedBackend['store'], options: RedlockOptions): Backend {
+function getSharedBackend(clients: Clients, store: string, getOptions: () => RedlockOptions): Backend {
   const recent = backends.get(clients[0])
   if (recent !== undefined && recent.store === store && areSame(recent.clients, clients)) return recent
 
-  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, ...options })
+  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, ...getOptions() })
   // With redlock, letting a lock expire is ordinary use, and any other loss is an error. A listener prevents the warning.
   quorlock.on('lost', () => {})
 

@@ -22,10 +22,11 @@ import type {
 // TypeScript merges a namespace only with a class of the same file, so the exported class is declared here.
 class Redlock extends BaseRedlock {}
 
-/** The class of the fork, which by default locks in database 0, whichever database its clients use. */
+/** The class of the fork, which locks in the database of its setting `db`, whichever database its clients use. */
 class ForkedRedlock extends Redlock {
-  constructor(clients: Iterable<CompatibleRedisClient>, settings?: Options, scripts?: object) {
-    super(clients, { db: 0, ...settings }, scripts)
+  protected static override chooseDatabase(settings: Options | null | undefined): number {
+    const db = settings?.db as number
+    return Number.isInteger(db) && db >= 0 && db <= 15 ? db : 0
   }
 }
 

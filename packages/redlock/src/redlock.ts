@@ -53,13 +53,13 @@ export class Redlock extends EventEmitter {
   /** @internal */
   readonly settings: typeof DEFAULT_SETTINGS
 
-  readonly #getBackend: () => Backend | Promise<Backend>
+  readonly #getBackend: () => Promise<Backend>
 
-  /** Throws if there is no client, or if quorlock cannot connect in the way that a client does. */
-  constructor(clients: Iterable<CompatibleRedisClient>, settings?: Options)
+  /** Throws if there is no client, or if quorlock cannot lock in the place where the clients would. */
+  constructor(clients: Iterable<CompatibleRedisClient>, settings?: Options | null)
   /** @internal redlock 5 takes custom Lua scripts as a third argument, and redlock 4 among its settings. */
-  constructor(clients: Iterable<CompatibleRedisClient>, settings?: Options, scripts?: object)
-  constructor(clients: Iterable<CompatibleRedisClient>, settings: Options = {}, scripts: object = settings) {
+  constructor(clients: Iterable<CompatibleRedisClient>, settings?: Options | null, scripts?: object)
+  constructor(clients: Iterable<CompatibleRedisClient>, settings?: Options | null, scripts: object = settings ?? {}) {
     super()
     // Without a listener, emitting an error would throw it.
     this.on('error', () => {})
@@ -71,7 +71,30 @@ export class Redlock extends EventEmitter {
     this.clients = new Set(clients)
     this.servers = [...this.clients]
     this.settings = { ...DEFAULT_SETTINGS, ...pickNumbers(settings) }
-    this.#getBackend = openBackend(this.servers, settings.db)
+    this.#getBackend = openBackend(this.servers, new.target.chooseDatabase(settings))
+  }
+
+  /** @internal Only the fork has a setting for this. The others lock in the databases of their clients. */
+  protected static chooseDatabase(_settings: Options | null | undefined): number | undefined {
+    return undefined
+  }
+
+  /** The setting `retryCount`, which redlock 4 lets a program change. */
+  get retryCount(): number {
+    return this.settings.retryCount
+  }
+
+  set retryCount(count: number) {
+    this.settings.retryCount = count
+  }
+
+  /** The setting `retryDelay` in milliseconds, which redlock 4 lets a program change. */
+  get retryDelay(): number {
+    return this.settings.retryDelay
+  }
+
+  set retryDelay(delay: number) {
+    this.settings.retryDelay = delay
   }
 
   /**
@@ -136,14 +159,15 @@ export class Redlock extends EventEmitter {
     return this.lockWithOptions(resource, ttl, {}, callback)
   }
 
-  /** Like `lock()`, with retry settings for this call. */
+  /** Like `lock()`, with retry settings for this call. As in redlock 4, a setting of 0 counts as not set. */
   lockWithOptions(
     resource: string | string[],
     ttl: number,
     options: Options,
     callback?: Callback<Lock>,
   ): Promise<Lock> {
-    return toBluebird(this.#acquire({ resources: resource, durationMs: ttl, settings: options, version: 4 }), callback)
+    const settings = { retryCount: options?.retryCount || undefined, retryDelay: options?.retryDelay || undefined }
+    return toBluebird(this.#acquire({ resources: resource, durationMs: ttl, settings, version: 4 }), callback)
   }
 
   /** Another name of `lockWithOptions()`. */
@@ -253,7 +277,7 @@ export class Redlock extends EventEmitter {
 }
 
 /** Keeps the settings that are numbers, so that any other value leaves the default in place. */
-function pickNumbers(settings: object | undefined): Record<string, number> {
+function pickNumbers(settings: object | null | undefined): Record<string, number> {
   return Object.fromEntries(Object.entries(settings ?? {}).filter(([, value]) => typeof value === 'number'))
 }
 

@@ -29,7 +29,7 @@ export interface Options {
   retryCount?: number | undefined
   /** In milliseconds. The default is 200. */
   retryDelay?: number | undefined
-  /** The number of the database that holds the locks. Only the constructor reads it. */
+  /** Only for the constructor of the fork: the database that holds the locks. Anything but 0 to 15 means 0. */
   db?: number | undefined
   /** Has no effect, because quorlock chooses this value. */
   driftFactor?: number | undefined

@@ -1,0 +1,123 @@
+'use strict'
+
+// quorlock-redlock locks in the database and under the prefix that the original uses with the same clients and settings.
+
+const assert = require('node:assert/strict')
+const { once } = require('node:events')
+const path = require('node:path')
+const { describe, test } = require('node:test')
+const { useCluster } = require('../../../testbed/cluster')
+const { loadPeer } = require('../../../testbed/peers')
+const { connectIoredis } = require('../../helpers/peers')
+const { uniqueKey } = require('../../helpers/quorlock')
+const { classOf, originals, peers, requireRedlock } = require('./project')
+
+const replacement = requireRedlock()
+const [FOUR, FIVE, FORK] = Object.keys(originals)
+
+const ioredis = (options) => async (t, url) => (await connectIoredis(t, [url], options))[0]
+
+const nodeRedis3 = (options) => (t, url) => {
+  const client = loadPeer('redis-3').createClient({ url, ...options })
+  t.after(() => client.end(false))
+  return client
+}
+
+const nodeRedis4 =
+  (options, urlPath = '') =>
+  async (t, url) => {
+    const client = loadPeer('redis-4').createClient({ url: url + urlPath, legacyMode: true, ...options })
+    await client.connect()
+    t.after(() => client.disconnect())
+    return client
+  }
+
+/** Its reply is not awaited. */
+const select = (client) => void Promise.resolve(client.select(2)).catch(() => {})
+
+const SETUPS = [
+  ['select() of ioredis', FIVE, ioredis(), {}, select],
+  ['select() of an ioredis that began in another database', FOUR, ioredis({ db: 1 }), {}, select],
+  ['select() of a lazy ioredis', FIVE, ioredis({ lazyConnect: true }), {}, select],
+  ['select() of node-redis 3', FOUR, nodeRedis3(), {}, select],
+  [
+    'an earlier select() of node-redis 3',
+    FOUR,
+    nodeRedis3(),
+    {},
+    (client) => new Promise((done) => client.select(2, done)),
+  ],
+  ['select() of node-redis 4', FOUR, nodeRedis4({}, '/1'), {}, select],
+  ['a database in the URL of node-redis 4', FOUR, nodeRedis4({}, '/1'), {}],
+  ['select(), which the fork ignores', FORK, ioredis(), {}, select],
+  ['db: 2', FORK, ioredis({ db: 3 }), { db: 2 }],
+  ["db: '2'", FORK, ioredis(), { db: '2' }],
+  ['db: 16', FORK, ioredis(), { db: 16 }],
+  ['db: undefined', FORK, ioredis({ db: 3 }), { db: undefined }],
+  ['db: 2, which it ignores', FOUR, ioredis(), { db: 2 }],
+  ['db: 2, which it ignores', FIVE, ioredis(), { db: 2 }],
+  ['the prefix of node-redis 3', FOUR, nodeRedis3({ prefix: 'a:', keyPrefix: 'b:' }), {}],
+  ['a prefix that node-redis 4 ignores', FOUR, nodeRedis4({ prefix: 'a:', keyPrefix: 'b:' }), {}],
+  ['a prefix that ioredis ignores', FIVE, ioredis({ prefix: 'a:' }), {}],
+]
+
+describe('the place of a lock', () => {
+  const single = useCluster(1)
+
+  for (const [what, version, connect, settings, prepare = () => {}] of SETUPS) {
+    test(`quorlock-redlock respects a lock of ${version} with ${what}`, async (t) => {
+      const keys = [uniqueKey()]
+      const acquire = async (library) => {
+        const client = await connect(t, single.urls[0])
+        const redlock = new (classOf(library, version))([client], { retryCount: 0, ...settings })
+        await prepare(client)
+        return redlock.acquire(keys, 60_000)
+      }
+
+      await acquire(require(path.join(peers, originals[version])))
+      await assert.rejects(acquire(replacement), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
+    })
+  }
+
+  test('the database that ioredis has selected also applies while it reconnects', async (t) => {
+    const client = await ioredis()(t, single.urls[0])
+    const key = uniqueKey()
+    await client.select(2)
+    await client.set(key, 'f'.repeat(32), 'PX', 60_000)
+    const redlock = new replacement([client], { retryCount: 0 })
+
+    client.disconnect(true)
+    await once(client, 'connect')
+    await assert.rejects(redlock.acquire([key], 60_000), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
+  })
+
+  test('clients with different prefixes are refused', async (t) => {
+    const clients = await Promise.all(['a:', undefined].map((keyPrefix) => ioredis({ keyPrefix })(t, single.urls[0])))
+    assert.throws(() => new replacement(clients), /needs the same key prefix in all clients/)
+  })
+})
+
+describe('the retry settings of redlock 4', () => {
+  const single = useCluster(1)
+
+  for (const [what, settings, call, attempts] of [
+    ['null as options', null, (redlock, key) => Object.assign(redlock, { retryDelay: 1 }).lock(key, 5000), 11],
+    ['an assignment to retryCount', {}, (redlock, key) => Object.assign(redlock, { retryCount: 0 }).lock(key, 5000), 1],
+    [
+      'retryCount: 0 for one call',
+      { retryCount: 2 },
+      (redlock, key) => redlock.lockWithOptions(key, 5000, { retryCount: 0 }),
+      3,
+    ],
+  ]) {
+    test(`${what} gives as many attempts as in the original`, async (t) => {
+      const [client] = await connectIoredis(t, single.urls)
+      const key = uniqueKey()
+      await client.set(key, 'f'.repeat(32), 'PX', 60_000)
+
+      for (const Library of [require(path.join(peers, originals[FOUR])), replacement]) {
+        await assert.rejects(Promise.resolve(call(new Library([client], settings), key)), { attempts })
+      }
+    })
+  }
+})
