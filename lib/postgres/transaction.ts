@@ -37,8 +37,8 @@ export interface AttemptResult {
 interface AttemptRow {
   /** The id of the first lock that was unavailable. */
   refused: string | null
-  /** Whether the holders of that lock share it. */
-  shared: boolean | null
+  /** If shared holders have that lock, the ids of all that they have. */
+  sharers: string[] | null
   replica: boolean
 }
 
@@ -110,7 +110,7 @@ export class Transaction {
     }
 
     const { rows } = (reply as QueryResult[]).at(-1) as QueryResult
-    const { refused, shared, replica }: AttemptRow = rows[0]
+    const { refused, sharers, replica }: AttemptRow = rows[0]
     if (replica) {
       // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
       transaction.#destroy()
@@ -123,7 +123,7 @@ export class Transaction {
     }
 
     await transaction.end()
-    return { transaction: null, sharedByOthers: shared && !locks.shared ? [...(wait?.ids ?? []), refused] : null }
+    return { transaction: null, sharedByOthers: sharers && [...new Set([...(wait?.ids ?? []), refused, ...sharers])] }
   }
 
   static async #connect(pool: Pool, answerTimeoutMs: number): Promise<Transaction> {
@@ -229,8 +229,7 @@ export class Transaction {
 }
 
 /**
- * Builds the statements that begin the transaction and try the locks. If one is unavailable, they also try it in shared
- * mode, which succeeds if its holders share it.
+ * Builds the statements that begin the transaction and try the locks.
  *
  * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
  * could each get some of them, and both fail.
@@ -243,8 +242,20 @@ function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | nu
       BEGIN ISOLATION LEVEL READ COMMITTED;
       ${KEEP_ALIVE_SQL};
       ${wait === null ? '' : buildWaitSql(wait)}
-      SELECT refused, pg_try_advisory_xact_lock_shared(refused::bigint) AS shared, pg_is_in_recovery() AS replica
+      SELECT refused, ${shared ? 'NULL' : buildSharersSql(ids)} AS sharers, pg_is_in_recovery() AS replica
       FROM (SELECT CASE ${tries.join(' ')} END AS refused) AS tried`
+}
+
+/**
+ * Builds the expression that lists the locks with shared holders, if the refused lock is one. A lock has such holders if
+ * it is only available in shared mode.
+ */
+function buildSharersSql(ids: readonly string[]): string {
+  return `
+        CASE WHEN pg_try_advisory_xact_lock_shared(refused::bigint) THEN ARRAY(
+          SELECT k::text FROM unnest('{${ids}}'::bigint[]) AS k
+          WHERE CASE WHEN pg_try_advisory_xact_lock(k) THEN false ELSE pg_try_advisory_xact_lock_shared(k) END
+        ) END`
 }
 
 /**

@@ -442,7 +442,11 @@ test('a writer for several Postgres keys is not starved by readers who take turn
   const keys = [uniqueKey(), uniqueKey(), uniqueKey()]
   const locks = await Promise.all(keys.map((key) => readers.acquire(key, 60_000, SHARED)))
   let isWritten = false
-  const writing = provider.withLock(keys, 20_000, () => (isWritten = true), { wait: 60_000 })
+  const markWritten = ({ attempts }) => {
+    isWritten = true
+    return attempts
+  }
+  const writing = provider.withLock(keys, 20_000, markWritten, { wait: 60_000 })
 
   // Each reader comes back at once, unless the writer has its key or is waiting for it.
   for (let turn = 0; turn < 50 && !isWritten; turn += 1) {
@@ -454,7 +458,7 @@ test('a writer for several Postgres keys is not starved by readers who take turn
   }
 
   assert.equal(isWritten, true)
-  await writing
+  assert.equal(await writing, 2, 'the first attempt finds all keys that have readers')
 })
 
 /** Resolves to the process ids of the sessions that are waiting for an advisory lock, once there are `count` of them. */
