@@ -34,7 +34,7 @@ export class FallbackSource implements LockSource {
   readonly #redlock: Redlock
   readonly #primary: LockSource
   readonly #fallback: BaseLockProvider
-  /** The fallback, unless it is Postgres, which has no semaphores, no statistics and no `maxHold` for a single call. */
+  /** The fallback, unless it is Postgres, which has no semaphores and no statistics. */
   readonly #fallbackRedlock: BaseRedlock | undefined
   readonly #redis: RedisSource
   readonly #settings: Settings
@@ -225,11 +225,12 @@ export class FallbackSource implements LockSource {
     const { settings } = this.#fallback[PARTS]()
     const parsed = parseRequest(settings, 'acquire', key, ttl, options)
 
-    const maxHold = this.#fallbackRedlock === undefined ? undefined : holdOptions.maxHold
+    // The fallback's own limit only applies if the user has set none for this lock.
+    const { keyPrefix, maxHold: primaryMaxHold } = this.#settings.native
+    const maxHold = holdOptions.maxHold ?? (primaryMaxHold === Infinity ? undefined : primaryMaxHold)
     const own = { ...parsed, method, signal, needsVerdict, holdOptions: { ...holdOptions, maxHold } }
 
     // Applications with different prefixes may share a fallback. One that has the same prefix applies it by itself.
-    const { keyPrefix } = this.#settings.native
     if (keyPrefix === '' || keyPrefix === settings.namespace) return own
     return { ...own, primaryPrefix: keyPrefix, keys: [own.keys ?? key].flat().map((name) => keyPrefix + name) }
   }

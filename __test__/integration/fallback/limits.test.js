@@ -3,10 +3,12 @@
 // maxTtl and maxHold of a Redlock with a fallback. A fallback with a smaller maxTtl is refused before it is needed.
 
 const assert = require('node:assert/strict')
-const { test } = require('node:test')
-const { PostgresLockProvider } = require('./postgres')
-const { createRedlock, FallbackLock } = require('../../helpers/quorlock')
-const { openWithFallback } = require('../../unit/test-redlock/helpers')
+const { describe, test } = require('node:test')
+const { openProvider, PostgresLockProvider, usePostgres } = require('./postgres')
+const { openWithNodesDown } = require('./unreachable-nodes')
+const { waitFor } = require('../../../testbed/wait')
+const { createRedlock, FallbackLock, uniqueKey } = require('../../helpers/quorlock')
+const { open, openWithFallback } = require('../../unit/test-redlock/helpers')
 
 test('the FallbackLock constructor rejects a fallback whose maxTtl is smaller than that of the Redlock', (t) => {
   const fallback = new PostgresLockProvider({ pool: { connect: assert.fail, totalCount: 0 }, maxTtl: 100_000 })
@@ -25,4 +27,32 @@ test("a renewed lock of the 'local' fallback ends after maxHold", async (t) => {
   assert.deepEqual([short.isHeld, usual.isHeld], [false, true])
   await nodes.advance(50_000)
   assert.equal(usual.signal.reason.reason, 'maxHold')
+})
+
+test('in another Redlock, the maxHold of the call applies, or else that of the primary, or else its own', async (t) => {
+  const fallback = open(t, { maxHold: 30_000 })
+  const acquire = async (key, ofPrimary, ofCall) => {
+    const { nodes, redlock } = openWithFallback(t, fallback, { maxHold: ofPrimary })
+    await nodes.failNodes(3)
+    return redlock.acquire(key, 5000, { wait: 0, renew: true, maxHold: ofCall })
+  }
+  const locks = [await acquire('a', 20_000, 10_000), await acquire('b', 20_000), await acquire('c')]
+
+  await fallback.advance(100)
+  for (const heldCount of [2, 1, 0]) {
+    await fallback.advance(10_000)
+    assert.equal(locks.filter(({ isHeld }) => isHeld).length, heldCount)
+  }
+})
+
+describe('a Postgres fallback', () => {
+  const pg = usePostgres()
+
+  test("a lock in a Postgres fallback ends after its call's maxHold", async (t) => {
+    const redlock = await openWithNodesDown(t, { fallback: openProvider(t, pg.url).provider })
+    const { signal } = await redlock.acquire(uniqueKey(), 4000, { renew: true, maxHold: 4000 })
+
+    await waitFor(() => signal.aborted)
+    assert.equal(signal.reason.reason, 'maxHold')
+  })
 })
