@@ -1,8 +1,15 @@
 // Validates lock keys and the key prefix. Keys are never escaped or normalized: a node receives the prefix followed by
 // the key, exactly as other Redlock clients send it, so that their locks and ours exclude each other.
 
-import { argError, invalidArgPrivate, invalidArgType, invalidArgValue, outOfRange } from '../errors/arguments'
-import { quote } from '../errors/describe'
+import {
+  type ArgError,
+  argError,
+  invalidArgPrivate,
+  invalidArgType,
+  invalidArgValue,
+  outOfRange,
+} from '../errors/arguments'
+import { describeType, quote } from '../errors/describe'
 import { withDetail } from '../errors/detail'
 import { loadNative } from '../runtime/load-native'
 import { getGroup } from '../storage/partitions'
@@ -18,7 +25,7 @@ const expectKey = () => `be a string of 1 to ${loadNative().MAX_KEY_BYTES} UTF-8
 /** Validates one key or an array of keys, and returns them as an array without duplicates. */
 export function validateLockKey(key: unknown): string[] {
   if (!Array.isArray(key)) {
-    if (typeof key !== 'string') throw invalidArgType('key', `${expectKey()}, or an array of such strings`, key)
+    if (typeof key !== 'string') throw keyTypeError('key', `${expectKey()}, or an array of such strings`, key)
     validateKey(key)
     return [key]
   }
@@ -64,11 +71,17 @@ export function validateKeyPrefix(prefix: unknown): string {
 
 /** Validates a single key. This runs for every call, so it must stay cheap. */
 export function validateKey(key: unknown, name = 'key'): asserts key is string {
-  if (typeof key !== 'string') throw invalidArgType(name, expectKey(), key)
+  if (typeof key !== 'string') throw keyTypeError(name, expectKey(), key)
   if (key.length === 0) throw invalidArgValue(name, expectKey(), key)
   if (key.length * MAX_BYTES_PER_UNIT > loadNative().MAX_KEY_BYTES) validateByteLength(name, key)
   if (key.includes(RESERVED_INFIX)) throw invalidArgPrivate(name, `not contain "${RESERVED_INFIX}"`, key)
   if (!key.isWellFormed()) throw invalidArgPrivate(name, 'be well-formed text, without lone surrogates', key)
+}
+
+/** A number may be a user's id, which the message must not show any more than a key. */
+function keyTypeError(name: string, expected: string, key: unknown): ArgError {
+  const error = argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, describeType(key))
+  return withDetail(error, invalidArgType(name, expected, key).message)
 }
 
 function validateByteLength(name: string, key: string): void {

@@ -33,6 +33,12 @@ for (const [what, fail] of Object.entries(failures)) {
   })
 }
 
+test('the error for an id in place of a key has that id only in its detail', async (t) => {
+  for (const key of [4711, 4711n, ['lock:a', 4711]]) {
+    await assert.rejects(open(t).acquire(key, 5000), { message: /; got a (number|bigint)$/, detail: /4711/ })
+  }
+})
+
 test('the error for a wrong result of a batch does not quote that result', async (t) => {
   const refresh = open(t).batch('token', 5000, () => 'a secret token')
   await assert.rejects(refresh(), { message: /^the result of fn must be an array of 1: .*; got a string$/ })
