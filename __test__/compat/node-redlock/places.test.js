@@ -3,6 +3,7 @@
 // quorlock-redlock locks in the database and under the prefix that the original uses with the same clients and settings.
 
 const assert = require('node:assert/strict')
+const { subscribe, unsubscribe } = require('node:diagnostics_channel')
 const { once } = require('node:events')
 const path = require('node:path')
 const { describe, test } = require('node:test')
@@ -48,6 +49,7 @@ const SETUPS = [
     (client) => new Promise((done) => client.select(2, done)),
   ],
   ['select() of node-redis 4', FOUR, nodeRedis4({}, '/1'), {}, select],
+  ['select() of node-redis 4, whose URL has a query', FOUR, nodeRedis4({}, '/1?x=1'), {}, select],
   ['a database in the URL of node-redis 4', FOUR, nodeRedis4({}, '/1'), {}],
   ['select(), which the fork ignores', FORK, ioredis(), {}, select],
   ['db: 2', FORK, ioredis({ db: 3 }), { db: 2 }],
@@ -89,6 +91,29 @@ describe('the place of a lock', () => {
     client.disconnect(true)
     await once(client, 'connect')
     await assert.rejects(redlock.acquire([key], 60_000), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
+  })
+
+  test('a select() of node-redis 4 also applies after the first lock', async (t) => {
+    const client = await nodeRedis4()(t, single.urls[0])
+    const key = uniqueKey()
+    const redlock = new replacement([client], { retryCount: 0 })
+    await redlock.lock(uniqueKey(), 60_000)
+
+    await client.v4.select(2)
+    await client.v4.set(key, 'f'.repeat(32), { PX: 60_000 })
+    await assert.rejects(redlock.acquire([key], 60_000), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
+  })
+
+  test('instances that share a client but not a database do not create a quorlock for each call', async (t) => {
+    const client = await ioredis()(t, single.urls[0])
+    const forks = [1, 2].map((db) => new replacement.Redlock([client], { db }))
+    const instances = new Set()
+    const note = ({ redlock }) => instances.add(redlock)
+    subscribe('quorlock:acquire', note)
+    t.after(() => unsubscribe('quorlock:acquire', note))
+
+    for (const fork of [...forks, ...forks]) await fork.using([uniqueKey()], 60_000, async () => {})
+    assert.equal(instances.size, 2)
   })
 
   test('clients with different prefixes are refused', async (t) => {

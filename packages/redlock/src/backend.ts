@@ -59,27 +59,29 @@ export function openBackend(clients: readonly CompatibleRedisClient[], db: numbe
   if (others.some((client) => getPrefix(client) !== keyPrefix)) throw new Error(DIFFERENT_PREFIXES)
   if (servers[0].isCluster && !/\{[^}]+\}/.test(keyPrefix)) throw new Error(NO_HASH_TAG)
 
-  openOnServers(servers, keyPrefix, db)
+  const getDatabases = () => servers.map((client) => db ?? getSelectedDatabase(client))
+  let backend = openOnServers(servers, keyPrefix, getDatabases())
+
   return async () => {
     // Otherwise nothing is awaited, because a program may select another database right after its call.
     const questions = servers.flatMap((client) => askForDatabase(client) ?? [])
     if (questions.length > 0) await Promise.all(questions)
 
-    return openOnServers(servers, keyPrefix, db)
+    const databases = getDatabases()
+    if (backend.store !== String(databases)) backend = openOnServers(servers, keyPrefix, databases)
+    return backend
   }
 }
 
-function openOnServers(clients: Clients, keyPrefix: string, db: number | undefined): Backend {
-  const databases = clients.map((client) => db ?? getSelectedDatabase(client))
-
-  return getSharedBackend(clients, String(databases), () => ({
+function openOnServers(clients: Clients, keyPrefix: string, databases: (number | undefined)[]): SharedBackend {
+  return getSharedBackend(clients, String(databases), {
     nodes: clients.map((client, index) => toNode(client, databases[index])),
     keyPrefix,
     // A lock that nobody releases outlives its duration by this fraction, which matters for locks that last for hours.
     driftFactor: 0.001,
     // With a `maxTtl` of one day, the default would keep a restarted server from voting for that long.
     restartGuard: 'reclaim',
-  }))
+  })
 }
 
 function isMock(client: Client): client is MockClient {
@@ -92,14 +94,14 @@ async function openInMemory(mock: MockClient): Promise<Backend> {
   await mock.set(key, randomUUID(), 'NX')
 
   const store = await mock.get(key)
-  return getSharedBackend([mock], store, () => ({ nodes: `memory:${store}` }))
+  return getSharedBackend([mock], store, { nodes: `memory:${store}` })
 }
 
-function getSharedBackend(clients: Clients, store: string, getOptions: () => RedlockOptions): Backend {
+function getSharedBackend(clients: Clients, store: string, options: RedlockOptions): SharedBackend {
   const recent = backends.get(clients[0])
   if (recent !== undefined && recent.store === store && areSame(recent.clients, clients)) return recent
 
-  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, ...getOptions() })
+  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, ...options })
   // With redlock, letting a lock expire is ordinary use, and any other loss is an error. A listener prevents the warning.
   quorlock.on('lost', () => {})
 

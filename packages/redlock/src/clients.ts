@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { NodeOptions } from 'quorlock'
 import type { CompatibleRedisClient } from './types'
 
-/** How long the first call waits for a client to name its database, which is as long as quorlock waits for a node. */
+/** How long a call waits for a client to name its database, which is as long as quorlock waits for a node. */
 const REPLY_TIMEOUT_MS = 1000
 
 /** What this package reads from the clients of ioredis and node-redis. */
@@ -15,8 +15,8 @@ export interface Client extends CompatibleRedisClient {
 }
 
 interface Ioredis extends Client {
+  options?: Client['options'] & { db?: number }
   condition?: { select?: number } | null
-  /** Set while the client reconnects, after which it selects that database again. */
   prevCondition?: Ioredis['condition']
 }
 
@@ -35,7 +35,7 @@ interface CommandQueue {
 
 /** redlock works with node-redis 4 only in its `legacyMode`. */
 interface NodeRedis4 extends Client {
-  isOpen: boolean
+  isReady: boolean
   v4: { sendCommand(args: string[]): Promise<unknown> }
 }
 
@@ -51,25 +51,35 @@ export function getPrefix(client: Client): string {
 /** The database to which the client would send its next command, or undefined if it is that of its options. */
 export function getSelectedDatabase(client: Client): number | undefined {
   if (isNodeRedis4(client)) return reportedDatabases.get(client)
-  if (!isNodeRedis3(client)) return ((client as Ioredis).prevCondition ?? (client as Ioredis).condition)?.select
+  if (!isNodeRedis3(client)) return getDatabaseOfIoredis(client)
 
   const pending = [...client.command_queue.toArray(), ...client.offline_queue.toArray()]
   return Number(pending.findLast(({ command }) => command === 'select')?.args[0] ?? client.selected_db ?? 0)
 }
 
+/** To reconnect, ioredis goes back to the database of its options, and then selects the previous one again. */
+function getDatabaseOfIoredis({ condition, prevCondition, options }: Ioredis): number | undefined {
+  return (condition?.select === options?.db ? (prevCondition ?? condition) : condition)?.select
+}
+
+/** The unanswered question of each client, so that one whose server hangs delays only the first calls. */
 const questions = new WeakMap<Client, Promise<unknown>>()
 const reportedDatabases = new WeakMap<Client, number>()
 
-/** node-redis 4 keeps its database private, so its server is asked once. Never rejects. */
+/** node-redis 4 keeps its database private, so its server is asked. Never rejects. */
 export function askForDatabase(client: Client): Promise<unknown> | undefined {
-  if (!isNodeRedis4(client) || !client.isOpen) return undefined
+  if (!isNodeRedis4(client) || !client.isReady) return undefined
 
   if (!questions.has(client)) {
-    const reply = client.v4.sendCommand(['CLIENT', 'INFO']).then((info) => {
+    const recordDatabase = (info: unknown) => {
       const db = / db=(\d+)/.exec(String(info))?.[1]
       if (db !== undefined) reportedDatabases.set(client, Number(db))
-    })
-    questions.set(client, Promise.race([reply.catch(() => {}), sleep(REPLY_TIMEOUT_MS, undefined, { ref: false })]))
+    }
+    const reply = client.v4
+      .sendCommand(['CLIENT', 'INFO'])
+      .then(recordDatabase, () => {})
+      .then(() => questions.delete(client))
+    questions.set(client, Promise.race([reply, sleep(REPLY_TIMEOUT_MS, undefined, { ref: false })]))
   }
   return questions.get(client)
 }
@@ -85,6 +95,6 @@ export function toNode(client: Client, db: number | undefined): NodeOptions {
   if (db === undefined) return client as NodeOptions
 
   // For node-redis, a database in the URL would override the option.
-  const url = options?.url?.replace(/(?<=^rediss?:\/\/[^/]*)\/\d*$/i, '')
+  const url = options?.url?.replace(/(?<=^rediss?:\/\/[^/]*)\/\d*(?=\?|$)/i, '')
   return Object.create(client, { options: { value: { ...options, url, db, database: db } } })
 }
