@@ -2,7 +2,6 @@
 // the option `client`.
 
 import type * as prom from 'prom-client'
-import { invalidArgType } from '../errors/arguments'
 import {
   BUCKETS_SECONDS,
   type Labels,
@@ -19,13 +18,10 @@ import {
   type ObservedInstances,
   parseCommonOptions,
   type Recorder,
-  type Satisfying,
   UNCLASSIFIED_OUTCOMES,
 } from './observation'
-import type { Observation, PromClient, PromOptions, PromRegistry } from './types'
-
-type Client = Satisfying<typeof prom, PromClient>
-type Registry = Satisfying<prom.Registry, PromRegistry>
+import { type Client, type Registry, resolveClient } from './prom-client'
+import type { Observation, PromOptions } from './types'
 
 /** Every metric of prom-client has a `name`, although its typings leave that out. */
 type NamedMetric = prom.Metric & { readonly name: string }
@@ -46,24 +42,25 @@ const ACQUIRE_OUTCOMES: readonly AcquireOutcome[] = [
 const metricsByRegistry = new WeakMap<Registry, RegistryMetrics>()
 
 /**
- * Registers the metrics of an instance with prom-client, and keeps them up to date until you call `stop()`.
- * docs/reference/metrics.md lists the metrics.
+ * Registers the metrics of an instance with prom-client or its successor `@prometheus-io/client`, and keeps them up to
+ * date until you call `stop()`. docs/reference/metrics.md lists the metrics.
  *
  * You can observe several instances in one registry if each has its own `name`. They share the metrics, which the last
  * `stop()` removes from the registry.
  *
  * An error while recording does not affect your locks. The first one causes a process warning (`QUORLOCK_METRICS`).
  *
- * @throws {TypeError} if an option is invalid, or prom-client is older than 13.2
+ * @throws {TypeError} if an option is invalid, prom-client is older than 13.2, or both packages are installed and you
+ * pass neither `register` nor `client`
  * @throws {Error} with the code `ERR_QUORLOCK_OBSERVED` if the registry already observes this instance or another one
  * with the same name, or if it has an unrelated metric with the name of one of ours
- * @throws {Error} with the code `MODULE_NOT_FOUND` if you pass no `client` and prom-client is not installed
+ * @throws {Error} with the code `MODULE_NOT_FOUND` if you pass no `client` and neither package is installed
  *
  * @example
  * ```ts
  * import { register } from 'prom-client'
  *
- * const observation = observeWithProm({ redlock, keyClass: (key) => String(key).split(':')[0] ?? 'other' })
+ * const observation = observeWithProm({ redlock, register })
  *
  * app.get('/metrics', async (_request, response) => {
  *   response.type(register.contentType).send(await register.metrics())
@@ -73,8 +70,7 @@ const metricsByRegistry = new WeakMap<Registry, RegistryMetrics>()
 export function observeWithProm(options: PromOptions): Observation {
   const common = parseCommonOptions(options, ['client', 'register'])
   const { redlock, name, keyClass } = common
-  const client = resolveClient(options.client)
-  const registry = validateRegistry(options.register === undefined ? client.register : options.register)
+  const { client, registry } = resolveClient(options)
 
   const metrics = getOrCreateMetrics(client, registry)
   assertNotObserved(metrics.instances, common, 'registry')
@@ -95,28 +91,6 @@ export function observeWithProm(options: PromOptions): Observation {
       if (metricsByRegistry.get(registry) === metrics) metricsByRegistry.delete(registry)
     },
   }
-}
-
-function resolveClient(client: PromClient = requireOptional('prom-client')): Client {
-  const classNames = ['Histogram', 'Counter', 'Gauge'] as const
-  if (!classNames.every((name) => typeof client?.[name] === 'function')) {
-    throw invalidArgType('client', 'be what prom-client exports', client)
-  }
-  if (!('zero' in (client as Client).Histogram.prototype))
-    throw new TypeError('quorlock/metrics needs prom-client 13.2 or later')
-  return client as Client
-}
-
-/** Hides the name from bundlers, which would otherwise fail for users who have not installed the package. */
-function requireOptional(name: 'prom-client'): Client {
-  return require(name)
-}
-
-function validateRegistry(registry: PromRegistry): Registry {
-  if (typeof registry?.registerMetric !== 'function') {
-    throw invalidArgType('register', 'be a Registry of prom-client', registry)
-  }
-  return registry as Registry
 }
 
 function getOrCreateMetrics(client: Client, registry: Registry): RegistryMetrics {

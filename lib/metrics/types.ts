@@ -21,8 +21,8 @@ export interface ObserveOptions {
   name?: string | undefined
 
   /**
-   * Maps a key to its class, which becomes the label `key_class`. It is called for every lock. Use only a few classes,
-   * because every process keeps a time series for each of them.
+   * Maps a key to its class, which becomes the label `key_class`. It is called for every lock. Choose from a fixed list
+   * instead of cutting a part out of the key, because every process keeps dozens of time series for each class.
    *
    * After 100 different classes, further ones are counted as `other`, and so is any result that is empty or not a
    * string. The first time that happens, quorlock emits a process warning (`QUORLOCK_KEY_CLASS`).
@@ -79,9 +79,9 @@ export interface PromRegistry {
 /** The options of `observeWithProm`. */
 export interface PromOptions extends ObserveOptions {
   /**
-   * The exports of prom-client.
+   * The exports of `prom-client` or `@prometheus-io/client`.
    *
-   * @default the installed package `prom-client`
+   * @default the one that is installed. With both, pass this or `register`.
    */
   client?: PromClient | undefined
 
@@ -107,7 +107,7 @@ export interface MetricsMeter {
   createObservableGauge(name: string, options?: object): object
   /** Registers the callback that reads `stats()` for each collection. */
   addBatchObservableCallback(callback: never, observables: never): void
-  /** Removes that callback when the observation stops. */
+  /** Removes that callback once all observations have stopped, and their final values have been collected. */
   removeBatchObservableCallback(callback: never, observables: never): void
 }
 

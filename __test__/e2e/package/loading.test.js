@@ -9,6 +9,7 @@ const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { node, root } = require('./packed')
 const { consumerOf, projectOf } = require('../../nestjs/consumer')
+const { resolveTool } = require('../../../testbed/peers')
 
 let folder
 
@@ -186,3 +187,39 @@ for (const [how, imports] of Object.entries({
     assert.deepEqual(run('mjs', text), { names, same: names, instances: [true, true], nest: true })
   })
 }
+
+describe('the two names of the Prometheus client', () => {
+  const [OLD, NEW] = ['prom-client', '@prometheus-io/client']
+
+  /** Counts our series in the registry of `served`, in a project that has these packages. */
+  function countSeries(packages, served, options = '{}') {
+    const project = projectOf(12)
+    const modules = path.join(project, 'node_modules')
+    if (!packages.includes(OLD)) fs.unlinkSync(path.join(modules, OLD))
+    fs.mkdirSync(path.join(modules, '@prometheus-io'))
+    fs.symlinkSync(path.dirname(resolveTool(NEW)), path.join(modules, NEW), 'junction')
+
+    const text = `
+      const client = require('${served}')
+      const redlock = new (require('quorlock').Redlock)({ nodes: 'memory' })
+      require('quorlock/metrics').observeWithProm({ redlock, ...${options} })
+      redlock
+        .withLock('a', 1000, () => {})
+        .then(() => client.register.metrics())
+        .then((text) => console.log(text.match(/^quorlock_/gm)?.length ?? 0))`
+    return Number(node(project, '-e', text))
+  }
+
+  test('the new package gets the same series as the old one, by default or by either option', () => {
+    const count = countSeries([OLD, NEW], OLD, '{ register: client.register }')
+    assert.ok(count > 100)
+
+    assert.equal(countSeries([NEW], NEW), count)
+    assert.equal(countSeries([OLD, NEW], NEW, '{ register: client.register }'), count)
+    assert.equal(countSeries([OLD, NEW], NEW, '{ client }'), count)
+  })
+
+  test('with both packages and no option, the error says how to choose', () => {
+    assert.throws(() => countSeries([OLD, NEW], NEW), /register must be the registry that you serve, because both/)
+  })
+})

@@ -18,7 +18,7 @@ import { TestingController } from './testing.controller.js'
     HealthModule,
     MetricsModule,
     // Label metrics by the kind of key, such as lock:item, because a label for each product would be too many.
-    RedlockMetricsModule.forRoot({ keyClass: (key) => String(key).split(':', 2).join(':') }),
+    RedlockMetricsModule.forRoot({ keyClass: (key) => (String(key).startsWith('lock:item:') ? 'lock:item' : 'other') }),
   ],
   controllers: settings.isTest ? [TestingController] : [],
 })

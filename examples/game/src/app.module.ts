@@ -25,7 +25,9 @@ import { ZonesService } from './zones/zones.service.js'
     HealthModule,
     MetricsModule,
     // Label metrics by the kind of key, such as lock:combat, because a label for each combat would be too many.
-    RedlockMetricsModule.forRoot({ keyClass: (key) => String(key).replace(/:\d+$/, '') }),
+    RedlockMetricsModule.forRoot({
+      keyClass: (key) => /^lock:(combat|treasury|turns)\b/.exec(String(key))?.[0] ?? 'other',
+    }),
   ],
   providers: [ZonesService, ChronicleService],
 })

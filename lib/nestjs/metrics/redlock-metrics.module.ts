@@ -37,9 +37,9 @@ export interface RedlockMetricsOptions extends Pick<ObserveOptions, 'keyClass'> 
   imports?: readonly unknown[] | undefined
 
   /**
-   * The exports of prom-client.
+   * The exports of `prom-client` or `@prometheus-io/client`.
    *
-   * @default the installed package `prom-client`
+   * @default the one that is installed. With both, pass this or `register`.
    */
   client?: PromClient | undefined
 
@@ -87,7 +87,7 @@ const OPTION_NAMES: readonly (keyof RedlockMetricsOptions)[] = [
  * @example
  * Add this to the `imports` of your `AppModule`, beside `RedlockModule`:
  * ```ts
- * RedlockMetricsModule.forRoot({ keyClass: (key) => String(key).split(':')[0] ?? 'other' })
+ * RedlockMetricsModule.forRoot({ keyClass: (key) => (String(key).startsWith('lock:order:') ? 'order' : 'other') })
  * ```
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: Nest identifies a module by its class

@@ -3,11 +3,13 @@ import assert from 'node:assert/strict'
 export default {
   'app.module.ts': async ({ AppModule }, { startApp, require }) => {
     const app = await startApp(AppModule, { listen: true })
-    await app.get(require('quorlock/nestjs').RedlockService).withLock('lock:order:42', 5000, () => {})
+    const redlock = app.get(require('quorlock/nestjs').RedlockService)
+    for (const key of ['lock:order:42', 'inventory_lock:sku-1', 'lock:sku-2'])
+      await redlock.withLock(key, 5000, () => {})
 
     const text = await (await fetch(`${await app.getUrl()}/metrics`)).text()
     assert.match(text, /^quorlock_acquire_seconds_count\{.*key_class="order".*\} 1$/m)
-    assert.doesNotMatch(text, /lock:order/)
+    assert.doesNotMatch(text, /lock:order|sku/)
   },
 
   'telemetry.module.ts': async ({ TelemetryModule }, { startApp, require }) => {
