@@ -31,8 +31,11 @@ export interface SampledMetric extends MetricDefinition<'Counter' | 'UpDownCount
    * How prom-client combines the values of several processes. The default is `max` for a gauge, and otherwise `sum`.
    */
   readonly aggregator?: 'min' | 'max' | 'sum'
-  /** Whether a series that ends gets a last value of 0 in OpenTelemetry, whose SDK repeats that value for ever. */
-  readonly endsAtZero?: boolean
+  /**
+   * The last value of a series that ends, which the SDK of OpenTelemetry repeats for ever. It must neither raise an alert
+   * nor hide that of another series. The default is 0, and a counter keeps its total.
+   */
+  readonly finalValue?: number
   /** Returns the current value of each time series. */
   readonly sample: (stats: Stats) => Sample[]
 }
@@ -113,7 +116,6 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
     kind: 'Gauge',
     help: '1 while this instance leads the election, and 0 while it stands by',
     labels: ['election'],
-    endsAtZero: true,
     sample: ({ elections = [] }) => elections.map(({ key, isLeader }) => [{ election: key }, Number(isLeader)]),
   },
   {
@@ -133,6 +135,7 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
     kind: 'Gauge',
     help: '1 if the node is up and grants locks, otherwise 0',
     aggregator: 'min',
+    finalValue: 1,
     labels: ['node'],
     sample: ({ nodes }) => nodes.map(({ name, state }) => [{ node: name }, Number(state === 'up')]),
   },

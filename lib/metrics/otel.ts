@@ -4,24 +4,9 @@
 import type * as otel from '@opentelemetry/api'
 import { invalidArgType } from '../errors/arguments'
 import type { AcquireMessage } from '../events/types'
-import {
-  BUCKETS_SECONDS,
-  type Labels,
-  RECORDED_METRICS,
-  type RecordedMetric,
-  SAMPLED_METRICS,
-  type Sample,
-  type SampledMetric,
-} from './definitions'
-import {
-  assertNotObserved,
-  ChannelObserver,
-  type CommonOptions,
-  type ObservedInstances,
-  parseCommonOptions,
-  type Recorder,
-  type Satisfying,
-} from './observation'
+import { BUCKETS_SECONDS, type Labels, RECORDED_METRICS, type RecordedMetric } from './definitions'
+import { assertNotObserved, ChannelObserver, parseCommonOptions, type Recorder, type Satisfying } from './observation'
+import { Sampler } from './otel-sampler'
 import type { MetricsMeter, Observation, OpenTelemetryOptions, WaitTracer } from './types'
 
 type Meter = Satisfying<otel.Meter, MetricsMeter>
@@ -37,7 +22,7 @@ const FAILED_OUTCOMES: readonly AcquireMessage['outcome'][] = ['contended', 'for
 
 const SPAN_STATUS_ERROR: otel.SpanStatusCode.ERROR = 2
 
-const instancesByMeter = new WeakMap<Meter, ObservedInstances>()
+const samplersByMeter = new WeakMap<Meter, Sampler>()
 
 /**
  * Creates OpenTelemetry instruments for an instance, and keeps them up to date until you call `stop()`.
@@ -66,24 +51,23 @@ export function observeWithOpenTelemetry(options: OpenTelemetryOptions): Observa
   const meter = validateMeter(options.meter)
   const tracer = validateTracer(options.tracer)
 
-  const instances: ObservedInstances = instancesByMeter.get(meter) ?? new Map()
-  assertNotObserved(instances, common, 'meter')
-
   // The meter may throw while it creates the instruments. Do that first, so that a failure leaves no observation
   // behind.
+  const sampler = samplersByMeter.get(meter) ?? new Sampler(meter)
+  assertNotObserved(sampler.instances, common, 'meter')
   const observer = new ChannelObserver(common, createRecorder(meter, tracer))
-  const stopSampling = startSampling(meter, common)
+  sampler.attach()
 
-  instancesByMeter.set(meter, instances)
-  instances.set(redlock, name)
+  samplersByMeter.set(meter, sampler)
+  sampler.instances.set(redlock, name)
   observer.start()
 
   return {
     stop() {
       if (!observer.stop()) return
 
-      stopSampling()
-      instances.delete(redlock)
+      sampler.instances.delete(redlock)
+      sampler.detachIfDone()
     },
   }
 }
@@ -141,41 +125,4 @@ function traceWait(tracer: Tracer, labels: Labels, message: AcquireMessage): voi
   const span = tracer.startSpan('lock wait', { startTime: endTime - waited, attributes })
   if (FAILED_OUTCOMES.includes(outcome)) span.setStatus({ code: SPAN_STATUS_ERROR, message: outcome })
   span.end(endTime)
-}
-
-/**
- * Creates the sampled metrics, and returns a function that stops sampling them. They share one batch callback, so that
- * each collection calls `stats()` only once.
- */
-function startSampling(meter: Meter, { redlock, name }: CommonOptions): () => void {
-  const metrics = SAMPLED_METRICS.map(({ name, kind, unit, help, sample, endsAtZero }) => {
-    const options: otel.MetricOptions = unit === undefined ? { description: help } : { unit, description: help }
-    const instrument = meter[`createObservable${kind}`](name, options)
-    return { instrument, sample: endsAtZero ? withFinalZeros(sample) : sample }
-  })
-  const instruments = metrics.map(({ instrument }) => instrument)
-
-  const collect: otel.BatchObservableCallback = (result) => {
-    const stats = redlock.stats()
-    for (const { instrument, sample } of metrics) {
-      for (const [labels, value] of sample(stats)) result.observe(instrument, value, { redlock: name, ...labels })
-    }
-  }
-
-  meter.addBatchObservableCallback(collect, instruments)
-  return () => meter.removeBatchObservableCallback(collect, instruments)
-}
-
-/** Adds a 0 for each series that the previous sample had, and this one lacks. */
-function withFinalZeros(sample: SampledMetric['sample']): SampledMetric['sample'] {
-  const identify = ([labels]: Sample) => JSON.stringify(labels)
-  let previous: Sample[] = []
-
-  return (stats) => {
-    const current = sample(stats)
-    const present = new Set(current.map(identify))
-    const ended = previous.filter((series) => !present.has(identify(series)))
-    previous = current
-    return [...current, ...ended.map(([labels]): Sample => [labels, 0])]
-  }
 }

@@ -2,9 +2,10 @@
 // Cases from other projects: prometheus/client_js#63
 
 const assert = require('node:assert/strict')
-const { test } = require('node:test')
+const { describe, test } = require('node:test')
 const { LOST_REASONS } = require('../../../dist/errors/lost-reasons')
 const { observeWithOpenTelemetry } = require('../../../dist/metrics')
+const { SAMPLED_METRICS } = require('../../../dist/metrics/definitions')
 const { connectRedlock, createRedlock, uniqueKey } = require('../../helpers/quorlock')
 const { loadTool } = require('../../../testbed/peers')
 const { waitFor } = require('../../../testbed/wait')
@@ -121,6 +122,80 @@ test('the OpenTelemetry gauge of an election does not stay at 1 when the leader 
   })
   const leaders = (await points('quorlock_leader')).filter(([, value]) => value === 1)
   assert.deepEqual(leaders, [])
+})
+
+test('a node that has been replaced does not stay down in OpenTelemetry, and its successor is still watched', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const { meter, points } = makeMeter(t)
+  observe(t, { redlock, meter })
+  const stats = redlock.stats()
+  const collectWith = async (name, state) => {
+    t.mock.method(redlock, 'stats', () => ({ ...stats, nodes: [{ name, state, rtt: { p50: 900, p99: 900 } }] }))
+    return (await points('quorlock_node_up')).filter(([, value]) => value === 0).map(([{ node }]) => node)
+  }
+
+  assert.deepEqual(await collectWith('old', 'down'), ['old'])
+  assert.deepEqual(await collectWith('new', 'up'), [])
+  assert.deepEqual(await collectWith('new', 'down'), ['new'])
+
+  const slow = (await points('quorlock_node_round_trip_seconds')).filter(([, value]) => value > 0)
+  assert.deepEqual([...new Set(slow.map(([{ node }]) => node))], ['new'])
+})
+
+describe('the OpenTelemetry gauges after stop()', () => {
+  const ALARMING = {
+    ...{ held: 1, waiting: 1, oldestHeldFor: 400_000, degraded: true, otherNodes: true },
+    elections: [{ key: 'lock:relay', isLeader: true, waiting: 0 }],
+    nodes: [{ name: 'a', state: 'down', rtt: { p50: 900, p99: 900 } }],
+  }
+  const GAUGES = SAMPLED_METRICS.filter(({ kind }) => kind !== 'Counter').map(({ name }) => name)
+
+  /** Observes an instance of which every gauge has an alarming value. `readGauges()` lists the values of each. */
+  function setUp(t) {
+    const redlock = createRedlock(t, 'memory')
+    const stats = redlock.stats()
+    t.mock.method(redlock, 'stats', () => ({ ...stats, ...ALARMING }))
+    const { meter, points } = makeMeter(t)
+
+    async function readGauges() {
+      const values = {}
+      for (const name of GAUGES) values[name] = [...new Set((await points(name)).map(([, value]) => value))]
+      return values
+    }
+    return { start: () => observe(t, { redlock, meter }), readGauges }
+  }
+
+  test('none keeps a value that raises or hides an alert', async (t) => {
+    const { start, readGauges } = setUp(t)
+    const observation = start()
+    await readGauges()
+    observation.stop()
+
+    for (const [name, values] of Object.entries(await readGauges())) {
+      const harmless = name === 'quorlock_node_up' ? 1 : 0
+      assert.deepEqual(
+        values.filter((value) => value !== harmless),
+        [],
+        name,
+      )
+    }
+  })
+
+  test('their final values do not replace those of a new observation with the same name', async (t) => {
+    const { start, readGauges } = setUp(t)
+    const observation = start()
+    const before = await readGauges()
+
+    observation.stop()
+    const second = start()
+    assert.deepEqual(await readGauges(), before)
+
+    second.stop()
+    await readGauges()
+    start()
+    await new Promise(setImmediate)
+    assert.deepEqual(await readGauges(), before)
+  })
 })
 
 test('OpenTelemetry and prom-client export the same metric names and labels to Prometheus', async (t) => {
