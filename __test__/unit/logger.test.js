@@ -19,11 +19,11 @@ async function setUp(t) {
   const lines = []
   attachLogger(redlock, { log() {}, warn: (line) => lines.push(line) })
 
-  const summarize = (line) => /^(.*) got no lock: .*?"(\w+)"/.exec(line)?.slice(1).join(': ') ?? []
+  const summarize = (line) => /^(.*) got no lock.*?"(\w+)"/.exec(line)?.slice(1).join(': ') ?? []
   const fail = async (...keys) => {
     for (const key of keys) await assert.rejects(redlock.acquire(key, 5000, { wait: 0 }))
   }
-  return { redlock, fail, takeLines: () => lines.splice(0).flatMap(summarize) }
+  return { redlock, fail, lines, takeLines: () => lines.splice(0).flatMap(summarize) }
 }
 
 test('a key whose calls keep failing gets one line every ten seconds, which counts all of them', async (t) => {
@@ -38,6 +38,25 @@ test('a key whose calls keep failing gets one line every ten seconds, which coun
     await redlock.advance(1)
     assert.deepEqual(takeLines(), [`${count} calls: a`])
   }
+})
+
+test('a summary names its period, so that it does not read as a new failure', async (t) => {
+  const { redlock, fail, lines } = await setUp(t)
+  await fail('a', 'a')
+  await redlock.advance(6000)
+  await fail('a')
+  await redlock.advance(7000)
+  await fail('a')
+  await redlock.close()
+
+  assert.deepEqual(
+    lines.map((line) => line.split(': ')[0]),
+    [
+      'a call got no lock',
+      '2 calls got no lock in the last 10 s (the latest 4 s ago)',
+      'a call got no lock in the last 3 s (0 s ago)',
+    ],
+  )
 })
 
 test('after ten seconds without a failure, the next one is logged at once', async (t) => {

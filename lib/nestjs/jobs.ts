@@ -88,19 +88,30 @@ function listScheduledMethods(provider: InstanceWrapper, metadataKey: string) {
   })
 }
 
-/** Makes the shutdown wait for a tick, until the returned function is called. */
-export function trackTick(container: ModulesContainer, { redlockName, where }: Job): () => void {
+interface TrackedTick {
+  /** The tick has its lock, and the job begins. */
+  onStart(): void
+  onEnd(): void
+}
+
+/** Makes the shutdown wait for a tick until it ends. */
+export function trackTick(container: ModulesContainer, { redlockName, where }: Job): TrackedTick {
   const { runningTicks } = getApplicationState(container)
   let end = () => {}
   const ended = new Promise<void>((resolve) => {
     end = resolve
   })
 
-  const tick = { redlockName, where, ended }
+  const tick = { redlockName, where, isWaiting: true, ended }
   runningTicks.add(tick)
-  return () => {
-    runningTicks.delete(tick)
-    end()
+  return {
+    onStart() {
+      tick.isWaiting = false
+    },
+    onEnd() {
+      runningTicks.delete(tick)
+      end()
+    },
   }
 }
 
@@ -113,12 +124,14 @@ export async function waitForTicks(container: ModulesContainer, name: string, ti
   if (ticks.length > 0) await withTimeout(timeoutMs, Promise.all(ticks.map(({ ended }) => ended)), 'ticks did not end')
 }
 
-/** Logs the jobs that still run a second from now, unless the returned function is called first. */
+/** Logs the ticks that have not ended a second from now, unless the returned function is called first. */
 export function warnOfSlowTicks(container: ModulesContainer, name: string, warn: WriteLog): () => void {
   const check = () => {
-    const jobs = [...new Set(listTicks(container, name).map(({ where }) => where))].join(' and ')
-    if (jobs === '') return
-    callListener('logger', () => warn(`the shutdown waits for ${jobs} to end`))
+    const ticks = listTicks(container, name)
+    const events = new Set(ticks.map(({ where, isWaiting }) => `${where} to ${isWaiting ? 'get its lock' : 'end'}`))
+    if (events.size === 0) return
+
+    callListener('logger', () => warn(`the shutdown waits for ${[...events].join(', and for ')}`))
   }
   return systemClock.after(SLOW_SHUTDOWN_MS, check, { unref: true })
 }

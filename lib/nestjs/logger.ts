@@ -10,7 +10,7 @@ import { formatKeys } from '../errors/messages'
 import { formatVotes } from '../errors/votes'
 import { callListener } from '../events/emitter'
 import type { Redlock } from '../redlock'
-import { systemClock } from '../runtime/clock'
+import { now, systemClock } from '../runtime/clock'
 import { PARTS } from '../runtime/symbols'
 import { DEFAULT_NAME } from './tokens'
 
@@ -92,6 +92,9 @@ type ThrottleKey = string | typeof OUTAGE
 
 /** The failures of one key since its last line in the log. */
 interface SuppressedFailures {
+  /** When that line was written, and when the latest of them has failed. */
+  readonly since: number
+  lastFailedAt: number
   count: number
   /** Absent until a failure is suppressed, so that an error which has been logged can be garbage-collected. */
   lastError?: LockError
@@ -117,11 +120,11 @@ function createFailureLog(warn: WriteLog): FailureLog {
   // A timer keeps the async context in which it was set, and with it the refused request and its body.
   const runOutsideRequest = AsyncLocalStorage.snapshot()
 
-  const write = (count: number, error: LockError) =>
-    warn(`${count === 1 ? 'a call' : `${count} calls`} got no lock: ${error.detail}`)
+  const write = (error: LockError) => warn(`a call got no lock: ${error.detail}`)
+  const beginPeriod = (key: ThrottleKey) => throttled.set(key, { since: now(), lastFailedAt: now(), count: 0 })
 
   function throttle(key: ThrottleKey): void {
-    throttled.set(key, { count: 0 })
+    beginPeriod(key)
 
     const end = () => (flush(key) ? throttle(key) : throttled.delete(key))
     runOutsideRequest(() => systemClock.after(THROTTLE_MS, end, { unref: true }))
@@ -129,27 +132,29 @@ function createFailureLog(warn: WriteLog): FailureLog {
 
   /** Writes the key's suppressed failures, and returns whether there were any. */
   function flush(key: ThrottleKey): boolean {
-    const { count, lastError } = throttled.get(key) as SuppressedFailures
+    const suppressed = throttled.get(key) as SuppressedFailures
+    const { lastError } = suppressed
     if (lastError === undefined) return false
 
-    throttled.set(key, { count: 0 })
+    beginPeriod(key)
     // This may run in a timer, where an error of the user's logger would end the process.
-    callListener('failure', () => write(count, lastError))
+    callListener('failure', () => warn(`${summarize(suppressed)}: ${lastError.detail}`))
     return true
   }
 
   return {
     add(error, key) {
-      if (!isThrottling) return write(1, error)
+      if (!isThrottling) return write(error)
 
       const suppressed = throttled.get(key)
       if (suppressed === undefined) {
         throttle(key)
-        return write(1, error)
+        return write(error)
       }
 
       suppressed.count += 1
       suppressed.lastError = error
+      suppressed.lastFailedAt = now()
       return undefined
     },
     stopThrottling() {
@@ -157,4 +162,14 @@ function createFailureLog(warn: WriteLog): FailureLog {
       for (const key of throttled.keys()) flush(key)
     },
   }
+}
+
+/** The summary may come after the trouble has ended, so without its times, it would read as a new outage. */
+function summarize({ count, since, lastFailedAt }: SuppressedFailures): string {
+  const secondsSince = (time: number) => Math.round((now() - time) / 1000)
+  const period = `in the last ${Math.max(1, secondsSince(since))} s`
+  const latest = `${secondsSince(lastFailedAt)} s ago`
+
+  if (count === 1) return `a call got no lock ${period} (${latest})`
+  return `${count} calls got no lock ${period} (the latest ${latest})`
 }

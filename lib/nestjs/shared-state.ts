@@ -67,7 +67,7 @@ export interface ApplicationState {
   readonly listeners: OuterHookListener[]
 
   /** The ticks of scheduled jobs that have neither ended nor been skipped yet. */
-  readonly runningTicks: Set<{ redlockName: string; where: string; ended: Promise<void> }>
+  readonly runningTicks: Set<{ redlockName: string; where: string; isWaiting: boolean; ended: Promise<void> }>
 
   /** Undefined until the shutdown begins. It resolves when the leaders and jobs have ended, or their time is up. */
   shutdown: Promise<unknown> | undefined

@@ -201,7 +201,7 @@ test('failed attempts to lock a key are logged at most once in ten seconds, with
   const [first, second] = refused()
   const held = /could not lock "lock:a": held by [^ ]+:\d+ /
   assert.match(first ?? '', /^warn \[Redlock\] a call got no lock: /)
-  assert.match(second ?? '', /^warn \[Redlock\] 3 calls got no lock: /)
+  assert.match(second ?? '', /^warn \[Redlock\] 3 calls got no lock in the last \d+ s /)
   for (const line of refused()) assert.match(line, held)
   await lock.release()
 })
@@ -218,7 +218,7 @@ test('the calls that a shutdown refuses are all in the log by the time that it e
     const calls = Array.from({ length: 14 }, () => call('lock:a'))
     await waitFor(() => redlock.stats().waiting === 14)
 
-    const refused = () => logger.lines.flatMap((line) => /] (.*) got no lock: .*shutting down/.exec(line)?.[1] ?? [])
+    const refused = () => logger.lines.flatMap((line) => /] (.*) got no lock.*shutting down/.exec(line)?.[1] ?? [])
     await app.close()
     assert.deepEqual(refused(), ['a call', '13 calls'])
 

@@ -67,7 +67,7 @@ function createReplicas(t: TestContext, moduleOptions = {}, jobOptions = {}) {
 
     const job = app.get(SchedulerRegistry).getCronJob('report')
     const getErrors = () => logger.lines.filter((line) => line.startsWith('error'))
-    return { app, fire: () => void job.fireOnTick(), getErrors }
+    return { app, fire: () => void job.fireOnTick(), logger, getErrors }
   }
   return { state, addReplica }
 }
@@ -324,6 +324,20 @@ test('a shutdown that has waited a second for a job names it in one line of the 
   ends.slow.resolve()
   await closed
   assert.deepEqual(listLines(), ['warn [Redlock] the shutdown waits for Reports.slow to end'])
+})
+
+test('a shutdown does not claim to wait for the end of a job that is still waiting for Redis', async (t) => {
+  const nodes = `redis://127.0.0.1:${await freePort()}`
+  const { app, fire, logger } = await createReplicas(t, { nodes, wait: 60_000, shutdownTimeout: 60_000 }).addReplica()
+  const redlock = app.get(RedlockService, { strict: false })
+  fire()
+  await waitFor(() => redlock.stats().waiting === 1)
+
+  const closed = app.close()
+  const line = await waitFor(() => logger.lines.find((line) => line.includes('the shutdown waits')))
+  await redlock.close({ timeout: 0 })
+  await closed
+  assert.equal(line, 'warn [Redlock] the shutdown waits for Report.send to get its lock')
 })
 
 test('a tick that waits for Redis logs no error at shutdown, but does if only the Redlock is closed', async (t) => {

@@ -84,10 +84,11 @@ async function runOnce(
   const warnOfSkip = (reason: string) =>
     warnThrough(redlock, 'SKIPPED', `a tick of ${where} was skipped, because ${reason}`)
 
-  const untrack = trackTick(container, job)
+  const tracked = trackTick(container, job)
   let hasStarted = false
   const run = async (): Promise<unknown> => {
     hasStarted = true
+    tracked.onStart()
     return rejectLazyResult(await callMethod(), `the result of ${where}`)
   }
   const tryToRun = (ttl: number, options: WithLockOptions) =>
@@ -118,7 +119,7 @@ async function runOnce(
     if (!isCutOff) throw error
     warnOfSkip('the application is shutting down')
   } finally {
-    untrack()
+    tracked.onEnd()
   }
 }
 
