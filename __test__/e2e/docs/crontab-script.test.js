@@ -59,6 +59,17 @@ describe('the script of the crontab recipe', { skip: process.platform === 'win32
     await withTimeout(40_000, child.ended, 'nobody has its output any more')
   })
 
+  // macOS has no `timeout`.
+  test('the watchdog also reaches a program under timeout --foreground', {
+    skip: process.platform !== 'linux',
+  }, async (t) => {
+    const child = start(t, "timeout --foreground 60 sh -c 'echo started; sleep 60'; true")
+    await waitFor(() => child.stdout.includes('started'), { deadline: 60_000 })
+
+    child.kill('SIGKILL')
+    await withTimeout(40_000, child.ended, 'nobody has its output any more')
+  })
+
   test('the documented crontab script ends its program if the lock is lost', async (t) => {
     const child = start(t, IGNORES_SIGTERM, 5000)
     await waitFor(() => child.stdout.includes('started'), { deadline: 60_000 })

@@ -45,7 +45,11 @@ const MAX_COLUMNS = 76
 
 const USES_POSTGRES = /from '(pg|typeorm|@nestjs\/typeorm|@mikro-orm\/core)'/
 
-const samples = readSamples(listPages().filter((page) => page.match(process.env.QUORLOCK_TEST_PAGES ?? '')))
+/** The pages whose samples run together with those of another page. */
+const LINKED_PAGES = { 'docs/recipes/placing-orders.md': ['docs/nestjs/shutdown.md'] }
+
+const selectedPages = listPages().filter((page) => page.match(process.env.QUORLOCK_TEST_PAGES ?? ''))
+const samples = readSamples([...new Set(selectedPages.flatMap((page) => [page, ...(LINKED_PAGES[page] ?? [])]))])
 const withDirective = (...names) => samples.filter(({ directive }) => names.includes(directive))
 const programs = withDirective(undefined, 'redis-down', 'stderr')
 

@@ -18,9 +18,10 @@ const PORT = 6432 // a part of the socket's name, nothing more
  * @param {string} url of the Postgres
  * @param {'session' | 'transaction' | 'statement'} poolMode
  * @param {number} connections to the Postgres, at most
+ * @param {object} [timeouts] further settings of PgBouncer
  * @returns {Promise<{ url: string, stop(): Promise<void> }>}
  */
-async function startPgbouncer(url, poolMode, connections) {
+async function startPgbouncer(url, poolMode, connections, timeouts) {
   const { Server } = await import('../../../testbed/server.mjs')
   const { username, pathname, searchParams } = new URL(url.replace('@/', '@localhost/'))
   const database = pathname.slice(1)
@@ -32,6 +33,7 @@ async function startPgbouncer(url, poolMode, connections) {
       auth_type: 'any', // everybody is the user named above
       pool_mode: poolMode,
       default_pool_size: connections,
+      ...timeouts,
     }
     const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}`)
     const target = `${database} = host=${searchParams.get('host')} user=${username}`
@@ -109,4 +111,23 @@ describe('statement pooling', () => {
       return error instanceof QuorumUnavailableError
     })
   })
+})
+
+describe("PgBouncer's timeouts", { concurrency: true }, () => {
+  for (const name of ['query_timeout', 'idle_transaction_timeout']) {
+    for (const [seconds, isKept] of [
+      [3, false],
+      [11, true],
+    ]) {
+      test(`a held lock is ${isKept ? 'kept' : 'lost'} with ${name} = ${seconds}`, async (t) => {
+        const bouncer = await startPgbouncer(pg.url, 'transaction', 2, { [name]: seconds })
+        const { provider } = openProvider(t, bouncer.url)
+        t.after(() => bouncer.stop())
+        const lock = await provider.acquire(uniqueKey(), 60_000)
+
+        await sleep(12_500)
+        assert.equal(lock.isHeld, isKept)
+      })
+    }
+  }
 })

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 export default {
-  'orders.service.ts': async ({ OrdersService, Warehouse }, { startApp, require }) => {
-    const { Pool } = require('pg')
-    const pool = new Pool()
+  'orders.service.ts': async ({ OrdersService, Warehouse }, { startApp, require, load }) => {
+    const { DatabaseModule } = await load('../../nestjs/shutdown/database.module.js')
+    const pool = new (require('pg').Pool)()
     const reservations = []
     const warehouse = {
       countStock: () => sleep(5, 3 - reservations.length),
@@ -14,8 +14,8 @@ export default {
         if (reference === 'ann:book:1') throw new Error('the reply was lost')
       },
     }
-    const providers = [OrdersService, { provide: Pool, useValue: pool }, { provide: Warehouse, useValue: warehouse }]
-    const start = async () => (await startApp({ providers })).get(OrdersService)
+    const providers = [OrdersService, { provide: Warehouse, useValue: warehouse }]
+    const start = async () => (await startApp({ imports: [DatabaseModule], providers })).get(OrdersService)
     const instances = [await start(), await start()]
 
     for (const key of [undefined, '', 'k'.repeat(256)]) {
