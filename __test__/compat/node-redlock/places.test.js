@@ -90,7 +90,11 @@ describe('the place of a lock', () => {
 
     client.disconnect(true)
     await once(client, 'connect')
+    const ready = once(client, 'ready')
     await assert.rejects(redlock.acquire([key], 60_000), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
+    // ioredis handles no rejection of the SELECT that it sends by itself, so that one must be answered before the end.
+    await ready
+    await client.ping()
   })
 
   test('a select() of node-redis 4 also applies after the first lock', async (t) => {
