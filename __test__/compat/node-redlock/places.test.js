@@ -108,6 +108,21 @@ describe('the place of a lock', () => {
     await assert.rejects(redlock.acquire([key], 60_000), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
   })
 
+  test('the database that node-redis 4 has selected also applies if it reconnects before the first lock', async (t) => {
+    const client = await nodeRedis4()(t, single.urls[0])
+    const admin = await ioredis({ db: 2 })(t, single.urls[0])
+    const key = uniqueKey()
+    await client.v4.select(2)
+    await admin.set(key, 'f'.repeat(32), 'PX', 60_000)
+    const redlock = new replacement([client], { retryCount: 0 })
+
+    const dropped = new Promise((resolve) => client.on('error', resolve))
+    const killed = admin.client('KILL', 'ID', await client.v4.clientId())
+    await dropped
+    await assert.rejects(redlock.acquire([key], 60_000), ({ cause }) => cause.code === 'ERR_LOCK_CONTENDED')
+    await killed
+  })
+
   test('instances that share a client but not a database do not create a quorlock for each call', async (t) => {
     const client = await ioredis()(t, single.urls[0])
     const forks = [1, 2].map((db) => new replacement.Redlock([client], { db }))

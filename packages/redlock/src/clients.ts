@@ -35,6 +35,7 @@ interface CommandQueue {
 
 /** redlock works with node-redis 4 only in its `legacyMode`. */
 interface NodeRedis4 extends Client {
+  isOpen: boolean
   isReady: boolean
   v4: { sendCommand(args: string[]): Promise<unknown> }
 }
@@ -68,7 +69,9 @@ const reportedDatabases = new WeakMap<Client, number>()
 
 /** node-redis 4 keeps its database private, so its server is asked. Never rejects. */
 export function askForDatabase(client: Client): Promise<unknown> | undefined {
-  if (!isNodeRedis4(client) || !client.isReady) return undefined
+  if (!isNodeRedis4(client) || !client.isOpen) return undefined
+  // A client that reconnects goes back to its last database, so a call need not wait for it.
+  if (!client.isReady && reportedDatabases.has(client)) return undefined
 
   if (!questions.has(client)) {
     const recordDatabase = (info: unknown) => {
