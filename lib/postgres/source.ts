@@ -216,7 +216,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
         // Postgres is meant to be silent while a statement waits for a lock.
         if (wait === null) callAttempts.onAttemptBegun()
-        const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait)
+        const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait, now() < deadline)
         callAttempts.onAttemptEnded(null)
 
         if (result.transaction !== null) return { transaction: result.transaction, attempts }

@@ -91,15 +91,19 @@ export class Transaction {
   /**
    * Makes one attempt to take all of the locks, and takes none if any is unavailable. It blocks only if there is a
    * `wait`, because a blocked statement occupies one of the pool's few connections.
+   *
+   * @param canWait false if no attempt will follow. The search for shared holders is then left out, because it takes
+   * locks for a moment, which could refuse other calls.
    */
   static async begin(
     pool: Pool,
     answerTimeoutMs: number,
     locks: AdvisoryLocks,
     wait: BlockingWait | null,
+    canWait: boolean,
   ): Promise<AttemptResult> {
     const transaction = await Transaction.#connect(pool, answerTimeoutMs)
-    const sql = buildAttemptSql(locks, wait)
+    const sql = buildAttemptSql(locks, wait, canWait)
 
     let reply: Reply | null
     if (wait === null) {
@@ -234,7 +238,7 @@ export class Transaction {
  * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
  * could each get some of them, and both fail.
  */
-function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | null): string {
+function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | null, canWait: boolean): string {
   const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
   const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN '${id}'`)
 
@@ -242,7 +246,7 @@ function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | nu
       BEGIN ISOLATION LEVEL READ COMMITTED;
       ${KEEP_ALIVE_SQL};
       ${wait === null ? '' : buildWaitSql(wait)}
-      SELECT refused, ${shared ? 'NULL' : buildSharersSql(ids)} AS sharers, pg_is_in_recovery() AS replica
+      SELECT refused, ${canWait && !shared ? buildSharersSql(ids) : 'NULL'} AS sharers, pg_is_in_recovery() AS replica
       FROM (SELECT CASE ${tries.join(' ')} END AS refused) AS tried`
 }
 

@@ -280,6 +280,29 @@ test('of two simultaneous Postgres try-locks for the same keys, one wins', async
   }
 })
 
+test('a Postgres try-lock that a reader refuses takes no lock that could refuse another call', async (t) => {
+  const { provider: readers, pool: observer } = openProvider(t, pg.url)
+  const { provider, pool } = openProvider(t, pg.url)
+  const key = uniqueKey()
+  await readers.acquire(key, 60_000, SHARED)
+
+  const counts = []
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client)
+    client.query = async (sql) => {
+      const reply = await query(sql)
+      const { rows } = await observer.query("SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = $1", [
+        client.processID,
+      ])
+      counts.push(rows.length)
+      return reply
+    }
+  })
+
+  assert.equal(await provider.tryAcquire(key, 60_000), null)
+  assert.deepEqual(counts, [0, 0], 'after the attempt, and after the end of its transaction')
+})
+
 test('when Postgres is killed, locks are lost and waiting calls are refused', async (t) => {
   const server = await startPostgres()
   t.after(() => server.stop())
