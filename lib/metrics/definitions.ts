@@ -32,8 +32,8 @@ export interface SampledMetric extends MetricDefinition<'Counter' | 'UpDownCount
    */
   readonly aggregator?: 'min' | 'max' | 'sum'
   /**
-   * The last value of a series that ends, which the SDK of OpenTelemetry repeats for ever. It must neither raise an alert
-   * nor hide that of another series. The default is 0, and a counter keeps its total.
+   * The last value of a series that ends, which the SDK of OpenTelemetry repeats for ever. It must neither raise a false
+   * alert nor hide a true one. The default is 0, and a counter keeps its total.
    */
   readonly finalValue?: number
   /** Returns the current value of each time series. */
@@ -137,7 +137,10 @@ export const SAMPLED_METRICS: readonly SampledMetric[] = [
     aggregator: 'min',
     finalValue: 1,
     labels: ['node'],
-    sample: ({ nodes }) => nodes.map(({ name, state }) => [{ node: name }, Number(state === 'up')]),
+    sample: ({ nodes }) =>
+      nodes
+        .filter(({ state }) => state !== 'closed')
+        .map(({ name, state }) => [{ node: name }, Number(state === 'up')]),
   },
   {
     name: 'quorlock_node_round_trip_seconds',

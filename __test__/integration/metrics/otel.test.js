@@ -142,6 +142,17 @@ test('a node that has been replaced does not stay down in OpenTelemetry, and its
   assert.deepEqual([...new Set(slow.map(([{ node }]) => node))], ['new'])
 })
 
+test('the nodes of an instance that has been closed are not reported as down', async (t) => {
+  const redlock = await connectRedlock(t, 'memory')
+  const { meter, points } = makeMeter(t)
+  observe(t, { redlock, meter })
+  const before = await points('quorlock_node_up')
+  assert.equal(before[0][1], 1)
+
+  await redlock.close()
+  assert.deepEqual(await points('quorlock_node_up'), before)
+})
+
 describe('the OpenTelemetry gauges after stop()', () => {
   const ALARMING = {
     ...{ held: 1, waiting: 1, oldestHeldFor: 400_000, degraded: true, otherNodes: true },
