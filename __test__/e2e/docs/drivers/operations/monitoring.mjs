@@ -4,11 +4,12 @@ export default {
   'app.module.ts': async ({ AppModule }, { startApp, require }) => {
     const app = await startApp(AppModule, { listen: true })
     const redlock = app.get(require('quorlock/nestjs').RedlockService)
-    for (const key of ['lock:order:42', 'inventory_lock:sku-1', 'lock:sku-2'])
+    for (const key of ['lock:order:42', 'lock:report', 'inventory_lock:sku-1', 'lock:sku-2'])
       await redlock.withLock(key, 5000, () => {})
 
     const text = await (await fetch(`${await app.getUrl()}/metrics`)).text()
     assert.match(text, /^quorlock_acquire_seconds_count\{.*key_class="order".*\} 1$/m)
+    assert.match(text, /key_class="report"/)
     assert.doesNotMatch(text, /lock:order|sku/)
   },
 
