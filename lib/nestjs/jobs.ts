@@ -128,7 +128,9 @@ export async function waitForTicks(container: ModulesContainer, name: string, ti
 export function warnOfSlowTicks(container: ModulesContainer, name: string, warn: WriteLog): () => void {
   const check = () => {
     const ticks = listTicks(container, name)
-    const events = new Set(ticks.map(({ where, isWaiting }) => `${where} to ${isWaiting ? 'get its lock' : 'end'}`))
+    const events = new Set(
+      ticks.map(({ where, isWaiting }) => `${where} to ${isWaiting ? 'get its lock and run' : 'end'}`),
+    )
     if (events.size === 0) return
 
     callListener('logger', () => warn(`the shutdown waits for ${[...events].join(', and for ')}`))

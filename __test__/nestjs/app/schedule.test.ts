@@ -337,7 +337,7 @@ test('a shutdown does not claim to wait for the end of a job that is still waiti
   const line = await waitFor(() => logger.lines.find((line) => line.includes('the shutdown waits')))
   await redlock.close({ timeout: 0 })
   await closed
-  assert.equal(line, 'warn [Redlock] the shutdown waits for Report.send to get its lock')
+  assert.equal(line, 'warn [Redlock] the shutdown waits for Report.send to get its lock and run')
 })
 
 test('a tick that waits for Redis logs no error at shutdown, but does if only the Redlock is closed', async (t) => {
