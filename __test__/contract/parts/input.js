@@ -11,7 +11,8 @@ module.exports = (backend) => {
   const isInputError = (error) => {
     assert.ok(error instanceof TypeError || error instanceof RangeError, String(error))
     assert.match(error.code, /^ERR_(INVALID_ARG_TYPE|INVALID_ARG_VALUE|OUT_OF_RANGE)$/)
-    assert.match(error.message, / must .+; got .+/)
+    assert.match(error.message, / must .+/)
+    assert.match(error.detail ?? error.message, / must .+; got .+/) // a key is only shown in the detail
     return true
   }
 
