@@ -116,10 +116,12 @@ describe('a rolling deployment changes the nodes', SIDE_BY_SIDE, () => {
       let checkedTries = 0
       for (let i = 0; i < TRIES; i += 1) {
         const key = uniqueKey()
+        // A try-lock takes a second to refuse a lock that is on few of its nodes, so most tries make a single attempt.
+        const options = i % 50 === 0 ? {} : { retryCount: 0 }
         const startedAt = performance.now()
         const next = createRedlock(t, now, { keyPrefix })
         // Both ask at the same time, or one after the other.
-        const both = [first, next].map((redlock) => redlock.tryAcquire(key, 10_000))
+        const both = [first, next].map((redlock) => redlock.tryAcquire(key, 10_000, options))
         const [hasConnectedInTime, ...results] = await Promise.all([reachesOldNodesInTime(next, startedAt), ...both])
         const locks = results.filter((lock) => lock !== null)
         if (locks.length === 0) locks.push(await (i % 2 ? first : next).acquire(key, 10_000))
@@ -130,7 +132,7 @@ describe('a rolling deployment changes the nodes', SIDE_BY_SIDE, () => {
         if (quorumsOverlap || hasConnectedInTime) {
           assert.equal(locks.length, 1, `two holders in try ${i + 1}`)
           const other = locks[0] === results[0] ? next : first
-          assert.equal(await other.tryAcquire(key, 10_000), null, `two holders in try ${i + 1}`)
+          assert.equal(await other.tryAcquire(key, 10_000, options), null, `two holders in try ${i + 1}`)
           checkedTries += 1
         }
 
