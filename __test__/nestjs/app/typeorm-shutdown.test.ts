@@ -211,14 +211,17 @@ describe('with TypeORM, BullMQ and a fallback', () => {
     const provider = { provide: 'hook', useFactory: lockInHook, inject: [RedlockService] }
     const { close, redlock } = await startApp(t, 'fallback', [provider], 0)
 
-    await redlock.acquire('lock:held', 60_000)
-    await withTimeout(60_000, close())
+    const held = await redlock.acquire('lock:held', 60_000)
+    const closing = close()
+    await waitFor(() => outcomes.length === 2, { what: 'the hook has ended' })
+    await held.release()
+    await withTimeout(20_000, closing)
     assert.deepEqual(outcomes, ['granted', 'ERR_REDLOCK_CLOSED'])
   })
 
-  test('a callback that never finishes loses its Postgres fallback lock after shutdownTimeout, so the application can close', async (t) => {
+  test('a callback that never finishes loses its Postgres fallback lock one TTL after shutdownTimeout, so the application can close', async (t) => {
     const { close, work, redlock } = await startApp(t, 'fallback', [], 20)
-    const lockedCall = redlock.withLock('lock:section', 60_000, (lock) => work.run(lock))
+    const lockedCall = redlock.withLock('lock:section', 2000, (lock) => work.run(lock))
     await waitFor(() => work.isRunning, { what: 'the callback is running' })
     await withTimeout(20_000, close())
     work.finish()
