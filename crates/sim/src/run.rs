@@ -72,7 +72,7 @@ fn run_seeds(
     let failure = summary.find_failure(count);
     if let Some(Failure { seed, is_listed, .. }) = failure {
         // The replay does not decide the result, because a history that is not deterministic may pass this time.
-        replay_seed(seed, if is_listed { Strictness::Strict } else { strictness });
+        let _ = replay_seed(seed, if is_listed { Strictness::Strict } else { strictness });
     }
     let has_passed = failure.is_none() && coverage.report(*histories);
 

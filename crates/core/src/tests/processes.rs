@@ -32,9 +32,9 @@ impl Processes {
         for channel_id in 1..=count {
             let mut fixture = Fixture::new(3);
             fixture.platform = SeededPlatform::new(channel_id);
-            for node in 0..3 {
+            for (node, server) in processes.nodes.iter_mut().enumerate() {
                 if has_pubsub {
-                    processes.nodes[node].subscribe(ChannelId::new(channel_id));
+                    server.subscribe(ChannelId::new(channel_id));
                 }
                 fixture
                     .step(EngineInput::Subscribed { node, channel: has_pubsub.then_some(ChannelId::new(channel_id)) });

@@ -28,7 +28,7 @@ impl ReadAllowance {
     }
 
     fn spend(&self, bytes: usize) -> io::Result<()> {
-        match self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes)) {
+        match self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes)) {
             Ok(_) => Ok(()),
             Err(_) => Err(io::Error::other("the server has sent megabytes without completing a reply")),
         }
