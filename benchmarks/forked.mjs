@@ -11,8 +11,8 @@ export async function serveTasks(tasks) {
 }
 
 /** @returns {Promise<((task: string, ...args: unknown[]) => Promise<any>) & { kill(): void }>} */
-export async function startProcess(file, args, options) {
-  const child = fork(file, args, options)
+export async function startProcess(file, args = []) {
+  const child = fork(file, args)
   child.on('exit', (code) => {
     if (code) throw new Error(`a process of the measurement ended with ${code}`)
   })

@@ -1,7 +1,6 @@
 // Measures orders through the HTTP endpoint of shop.mjs, as the buyers see them. It writes its section of RESULTS.md, and
 // copies the medians into the README.
 
-import { execFileSync } from 'node:child_process'
 import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { Cluster } from '../testbed/cluster.js'
@@ -25,7 +24,6 @@ import { describeMachine, describeRun, tableOf, writeReadme, writeSection } from
 
 const HEADING = 'Orders through NestJS'
 const SHOP_FILE = fileURLToPath(new URL('./shop.mjs', import.meta.url))
-const NODE_VERSIONS = [24, 20]
 const PEERS = ['redlock-4', 'redis-semaphore']
 const CONTENDERS = [OURS, ...PEERS, NO_LOCK]
 const SHOPS = 4
@@ -49,40 +47,25 @@ export async function benchOrders({ isQuick }) {
     : { rounds: 21, windowMs: 1500, warmsUp: true }
   const machine = describeMachine(PEERS)
 
-  const summary = [['', ...CONTENDERS.map(titleOf), AGAINST_BEST]]
-  const details = []
-  for (const execPath of isQuick ? [process.execPath] : NODE_VERSIONS.map(findNode)) {
-    const version = execFileSync(execPath, ['--print', 'process.versions.node'], { encoding: 'utf8' }).trim()
-    const sales = await measureAll(execPath, settings)
-    const table = [
-      [`Node.js ${version}`, ...CONTENDERS.map(titleOf), AGAINST_BEST],
-      ...[...sales].flatMap(describeSale),
-    ]
+  const header = [...CONTENDERS.map(titleOf), AGAINST_BEST]
+  const sales = await measureAll(settings)
+  const table = [['', ...header], ...[...sales].flatMap(describeSale)]
 
-    console.log(`\n${textTable(table)}`)
-    details.push(table)
-    summary.push(...summarize(sales, `Node.js ${Number.parseInt(version, 10)}`))
-  }
+  console.log(`\n${textTable(table)}`)
   if (isQuick) return
 
-  writeResults({ details, machine, settings })
-  writeReadme(HEADING, summary)
+  writeResults({ table, machine, settings })
+  writeReadme(HEADING, [['', ...header], ...summarize(sales)])
   console.log('written: benchmarks/RESULTS.md, the orders in README.md')
 }
 
-/** Downloads that version of Node.js if this process has another, and returns the path of its executable. */
-function findNode(major) {
-  if (process.versions.node.startsWith(`${major}.`)) return process.execPath
-  return execFileSync('npx', ['--yes', `node@${major}`, '--print', 'process.execPath'], { encoding: 'utf8' }).trim()
-}
-
 /** @returns {Promise<Map<object, Map<string, object[]>>>} sale -> contender -> the figures of each round */
-async function measureAll(execPath, settings) {
+async function measureAll(settings) {
   const cluster = await Cluster.start()
   const database = await RedisServer.start()
   const shops = new Map()
   for (const id of CONTENDERS) {
-    shops.set(id, await Promise.all(Array.from({ length: SHOPS }, () => startProcess(SHOP_FILE, [], { execPath }))))
+    shops.set(id, await Promise.all(Array.from({ length: SHOPS }, () => startProcess(SHOP_FILE))))
   }
 
   const sales = new Map()
@@ -191,14 +174,10 @@ function rowOfRates(title, windows, format) {
 const pick = (rounds, figure) => rounds.map((round) => round[figure])
 const formatMs = (ms) => `${thousands(ms)} ms`
 
-function summarize(sales, version) {
+function summarize(sales) {
   return [
-    ...[MANY, ONE].map((sale) =>
-      rowOfRates(`${sale.name}, ${version}`, sales.get(sale), (rates) => thousands(median(rates))),
-    ),
-    rowOf(`99th percentile, ${ONE.name}, ${version}`, sales.get(ONE), (rounds) =>
-      formatMs(median(pick(rounds, 'p99Ms'))),
-    ),
+    ...[MANY, ONE].map((sale) => rowOfRates(sale.name, sales.get(sale), (rates) => thousands(median(rates)))),
+    rowOf(`99th percentile, ${ONE.name}`, sales.get(ONE), (rounds) => formatMs(median(pick(rounds, 'p99Ms')))),
   ]
 }
 
@@ -211,13 +190,13 @@ function describeSale([{ name }, windows]) {
   ]
 }
 
-function writeResults({ details, machine, settings }) {
+function writeResults({ table, machine, settings }) {
   writeSection(HEADING, [
     `${BUYERS} buyers order over HTTP from ${SHOPS} NestJS processes with Express. An order locks its product on three Redis ` +
       `servers, reads the stock from a fourth, waits for ${WORK_MS} ms in place of other work, and writes the new stock. ` +
       "quorlock runs the README's code: the injected `RedlockService` with its default options, and a function that checks its " +
       '`signal`. `npm run bench -- orders` measures only this section.',
-    ...details.map(tableOf),
+    tableOf(table),
     [
       `- **The rounds:** the figures are medians of ${settings.rounds} windows of ${settings.windowMs / 1000} s, with their ` +
         'quartiles in brackets. The contenders take turns in rotating order, and each ratio compares windows of the same round. ' +
@@ -233,6 +212,6 @@ function writeResults({ details, machine, settings }) {
         'includes all attempts. A refusal by quorlock would fail the measurement.',
       '- **Nothing was oversold:** in every window, the stock fell by exactly the number of confirmed orders.',
     ].join('\n'),
-    describeRun({ ...machine, node: 'the versions of Node.js above' }),
+    describeRun(machine),
   ])
 }
