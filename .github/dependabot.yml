@@ -31,7 +31,8 @@ updates:
     groups:
       packages: { update-types: [minor, patch] }
     ignore:
-      # These types are those of the oldest Node.js that is supported. The next TypeScript is tested as `typescript-latest`.
+      # These types are those of the oldest Node.js that is supported. `typescript` stays at 6, whose
+      # compiler API our tools need. The package is compiled with `typescript-latest`.
       - { dependency-name: "@types/node", update-types: ["version-update:semver-major"] }
       - { dependency-name: typescript, update-types: ["version-update:semver-major"] }
 

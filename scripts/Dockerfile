@@ -11,9 +11,9 @@
 # - To run the application outside of Docker too, run `npm pack /path/to/clone` first. The package then has both binaries.
 
 ARG system=bookworm
-FROM node:22-$system AS node
+FROM node:26-$system AS node
 
-FROM rust:1.95-$system AS build
+FROM rust:1.100-$system AS build
 COPY --from=node /usr/local /usr/local
 WORKDIR /quorlock
 COPY . .

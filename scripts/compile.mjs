@@ -30,7 +30,7 @@ writeFileSync(join(dist, 'index.d.mts'), "export * from '../index.js'\n")
 function compile(project, outDir, flags = []) {
   rmSync(outDir, { recursive: true, force: true })
 
-  const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
+  const tsc = join(root, 'node_modules', 'typescript-latest', 'bin', 'tsc')
   const args = ['--project', project, ...flags]
   const { status } = spawnSync(process.execPath, [tsc, ...args], { cwd: root, stdio: 'inherit' })
   if (status !== 0) process.exit(1)

@@ -8,7 +8,7 @@ const path = require('node:path')
 const root = path.join(__dirname, '..')
 
 /** Folders of node_modules: the oldest we support, the one most projects use, the newest. */
-const compilers = ['typescript-5.4', 'typescript', 'typescript-latest']
+const compilers = ['typescript-5.6', 'typescript', 'typescript-latest']
 
 const moduleSettings = {
   node16: ['--module', 'node16', '--moduleResolution', 'node16'],

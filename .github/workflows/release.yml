@@ -17,8 +17,8 @@ concurrency:
   group: release
 
 env:
-  RUST_VERSION: "1.95"
-  NODE_VERSION: "24.24.0"
+  RUST_VERSION: "1.100"
+  NODE_VERSION: "26.15.1"
   MACOSX_DEPLOYMENT_TARGET: "11.0"
 
 jobs:
@@ -112,11 +112,11 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          # with an image the test runs inside it: the oldest glibc that Node 20 images are made for, and Alpine
-          - { platform: Linux x64, host: ubuntu-24.04, image: "node:20-bullseye-slim" }
-          - { platform: Linux arm64, host: ubuntu-24.04-arm, image: "node:20-bullseye-slim" }
-          - { platform: Alpine x64, host: ubuntu-24.04, image: "node:20-alpine" }
-          - { platform: Alpine arm64, host: ubuntu-24.04-arm, image: "node:20-alpine" }
+          # with an image the test runs inside it: the oldest glibc that Node 26 images are made for, and Alpine
+          - { platform: Linux x64, host: ubuntu-24.04, image: "node:26-bookworm-slim" }
+          - { platform: Linux arm64, host: ubuntu-24.04-arm, image: "node:26-bookworm-slim" }
+          - { platform: Alpine x64, host: ubuntu-24.04, image: "node:26-alpine" }
+          - { platform: Alpine arm64, host: ubuntu-24.04-arm, image: "node:26-alpine" }
           - { platform: macOS arm64, host: macos-15 }
           - { platform: macOS x64, host: macos-15-intel }
           - { platform: Windows x64, host: windows-2025 }
@@ -139,7 +139,7 @@ jobs:
       - if: "!matrix.image"
         uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
       # On macOS, this takes the Redis that Homebrew has. It only serves the test, and leaves no trace in the package.
       - if: "!matrix.image"

@@ -26,7 +26,7 @@ const cluster = useCluster(3)
 let folder
 
 before(() => {
-  folder = consumerOf(11, sources) // Jest cannot require() Nest 12 in Node 20
+  folder = consumerOf(11, sources) // Jest 29 cannot require() Nest 12
   linkAll(installed, path.join(folder, 'node_modules'), ['vitest'])
   useFileNames(path.join(folder, 'module'))
   for (const type of ['commonjs', 'module']) compile(folder, type, { skipLibCheck: true })

@@ -14,10 +14,10 @@ const matrix = require('../../testbed/compilers')
  * ignores `exports`, and the newest compiler does not know it. Nest 12 is ES modules, which CommonJS can read by these only.
  */
 const settings = [
-  ['typescript-5.4', 'commonjs', 'node10'],
-  ['typescript', 'commonjs', 'node10'],
-  ['typescript-5.4', 'commonjs', 'bundler'],
-  ['typescript-5.4', 'module', 'nodenext'],
+  ['typescript-5.6', 'commonjs', 'node10'],
+  ['typescript', 'commonjs', 'bundler'],
+  ['typescript-5.6', 'commonjs', 'bundler'],
+  ['typescript-5.6', 'module', 'nodenext'],
   ['typescript', 'module', 'node16'],
   ['typescript-latest', 'module', 'bundler'],
 ]

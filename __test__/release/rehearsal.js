@@ -12,7 +12,7 @@ const { checkQuickStart } = require('../e2e/docs/quick-start')
 const { root, temporaryFolder } = require('../e2e/package/packed')
 const { startRegistry } = require('./registry')
 
-const TOOLS = ['verdaccio@6.8.0', '@nestjs/cli@12.0.15', 'pnpm@10.34.10', 'yarn@1.22.22']
+const TOOLS = ['verdaccio@6.10.4', '@nestjs/cli@12.1.0', 'pnpm@12.31.0', 'yarn@1.22.22']
 const COMMAND_TIMEOUT_MS = 20 * 60_000
 
 const [version] = process.argv.slice(2)
@@ -43,8 +43,6 @@ test(`the release ${version}`, async (t) => {
     ...registry.env,
     CI: '1',
     PATH: [programs, linkProgramsWithoutRust()].join(path.delimiter),
-    // Some of Nest's dependencies ask for Node.js 22. The other package managers only warn of that.
-    YARN_IGNORE_ENGINES: 'true',
   }
   const guide = fs.readFileSync(path.join(clone, 'docs/reference/migration.md'), 'utf8')
   const [, alias] = guide.match(/^"redlock": "(npm:.+)"$/m)

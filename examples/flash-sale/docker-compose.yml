@@ -4,7 +4,7 @@
 # Use this only for development, because Redis has no password. The ports are bound to localhost.
 
 x-redis-health: &redis-health
-  test: ['CMD', 'redis-cli', 'ping']
+  test: ["CMD", "redis-cli", "ping"]
   interval: 1s
   timeout: 1s
   retries: 60
@@ -24,32 +24,32 @@ services:
       POSTGRES_DB: shop
     healthcheck:
       # Over TCP, because the temporary server that creates the database already has a socket.
-      test: ['CMD', 'pg_isready', '--host', 'localhost', '--username', 'shop', '--dbname', 'shop']
+      test: ["CMD", "pg_isready", "--host", "localhost", "--username", "shop", "--dbname", "shop"]
       interval: 1s
       timeout: 1s
       retries: 60
-    ports: ['127.0.0.1:5433:5432']
+    ports: ["127.0.0.1:5433:5432"]
 
   # This Redis is only for BullMQ, and is not a lock node.
   queue:
     image: redis:8
     healthcheck: *redis-health
     command: redis-server --appendonly yes --maxmemory-policy noeviction
-    ports: ['127.0.0.1:6390:6379']
+    ports: ["127.0.0.1:6390:6379"]
 
   warehouse:
-    image: node:24-alpine
-    volumes: ['./warehouse:/warehouse:ro']
+    image: node:26-alpine
+    volumes: ["./warehouse:/warehouse:ro"]
     command: node /warehouse/main.mjs
     init: true # so that it ends when it is told to
-    ports: ['127.0.0.1:6394:3000']
+    ports: ["127.0.0.1:6394:3000"]
 
   lock-1:
     <<: *lock-node
-    ports: ['127.0.0.1:6391:6379']
+    ports: ["127.0.0.1:6391:6379"]
   lock-2:
     <<: *lock-node
-    ports: ['127.0.0.1:6392:6379']
+    ports: ["127.0.0.1:6392:6379"]
   lock-3:
     <<: *lock-node
-    ports: ['127.0.0.1:6393:6379']
+    ports: ["127.0.0.1:6393:6379"]

@@ -17,20 +17,20 @@ services:
       POSTGRES_USER: inventory
       POSTGRES_PASSWORD: inventory
       POSTGRES_DB: inventory
-    volumes: ['./schema.sql:/docker-entrypoint-initdb.d/schema.sql:ro']
+    volumes: ["./schema.sql:/docker-entrypoint-initdb.d/schema.sql:ro"]
     healthcheck:
       # Over TCP, because the temporary server that runs schema.sql already has a socket.
       test: [CMD, pg_isready, --host, localhost, --username, inventory]
       interval: 1s
       retries: 60
-    ports: ['127.0.0.1:5434:5432']
+    ports: ["127.0.0.1:5434:5432"]
 
   redis-1:
     <<: *redis
-    ports: ['127.0.0.1:6401:6379']
+    ports: ["127.0.0.1:6401:6379"]
   redis-2:
     <<: *redis
-    ports: ['127.0.0.1:6402:6379']
+    ports: ["127.0.0.1:6402:6379"]
   redis-3:
     <<: *redis
-    ports: ['127.0.0.1:6403:6379']
+    ports: ["127.0.0.1:6403:6379"]

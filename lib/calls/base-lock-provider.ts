@@ -166,7 +166,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    *
    * @example
    * ```ts
-   * await using lock = await redlock.acquire('lock:report', 10_000) // needs TypeScript 5.2 or later
+   * await using lock = await redlock.acquire('lock:report', 10_000)
    * return await sendReport() // without this `await`, the lock would be released before the work is done
    * ```
    *

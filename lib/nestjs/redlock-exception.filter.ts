@@ -157,7 +157,9 @@ function sendHttpResponse(response: unknown, body: ErrorBody, error: LockError):
       return
     }
 
-    response.writeHead(statusCode, { ...headers, 'Content-Type': 'application/json; charset=utf-8' })
+    response.statusCode = statusCode
+    for (const [name, value] of Object.entries(headers)) response.setHeader(name, value)
+    response.setHeader('Content-Type', 'application/json; charset=utf-8')
     response.end(JSON.stringify(json))
   }
   // Libraries that call handlers through Nest also report the type 'http', but have no response. Nest then throws the

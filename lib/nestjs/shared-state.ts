@@ -106,7 +106,7 @@ if (!(REGISTRY in globalThis)) {
 }
 const registry: Registry = Reflect.get(globalThis, REGISTRY)
 const { states } = registry
-export const { enclosingLocks } = registry
+export const enclosingLocks = registry.enclosingLocks
 
 if (!states.has(INTERFACE_VERSION)) states.set(INTERFACE_VERSION, createState())
 export const sharedState = states.get(INTERFACE_VERSION) as SharedState

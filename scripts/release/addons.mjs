@@ -14,7 +14,7 @@ const platforms = {
   'win32-x64-msvc': isWindows,
 }
 
-/** Every Linux that runs Node.js 20 has glibc 2.17. */
+/** Every Linux that runs Node.js 26 has at least glibc 2.17. */
 const newestGlibc = 17
 
 export const addonNames = Object.keys(platforms).map((platform) => `quorlock.${platform}.node`)

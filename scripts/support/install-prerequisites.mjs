@@ -11,8 +11,8 @@ import { runCommand } from './command.mjs'
 export class SetupError extends Error {}
 
 const minimumVersions = {
-  node: [20, 19],
-  cargo: [1, 95],
+  node: [26, 0],
+  cargo: [1, 100],
   redis: [6, 2],
   postgres: [12, 0],
   mariadb: [10, 6],
@@ -25,7 +25,7 @@ const policyPath = '/usr/sbin/policy-rc.d'
 
 export function ensureNode() {
   if (isOlder(process.versions.node, minimumVersions.node)) {
-    throw new SetupError(`Node.js ${process.versions.node} is too old: quorlock needs 20.19 or later.`)
+    throw new SetupError(`Node.js ${process.versions.node} is too old: quorlock needs 26 or later.`)
   }
 }
 
@@ -37,11 +37,11 @@ export async function ensureRust() {
   const cargo = await readVersion('cargo', ['--version'])
   if (!cargo) {
     throw new SetupError(
-      'cargo was not found. Install Rust 1.95 or later from https://rustup.rs, and open a new terminal.',
+      'cargo was not found. Install Rust 1.100 or later from https://rustup.rs, and open a new terminal.',
     )
   }
   if (isOlder(cargo, minimumVersions.cargo)) {
-    throw new SetupError(`cargo ${cargo} is too old: run "rustup update stable" for Rust 1.95 or later.`)
+    throw new SetupError(`cargo ${cargo} is too old: run "rustup update stable" for Rust 1.100 or later.`)
   }
 }
 

@@ -18,6 +18,9 @@ export async function buildService(folder) {
   rmSync(join(copy, 'src'), { recursive: true, force: true })
   cpSync(shared, copy, { recursive: true, preserveTimestamps: true })
   const tsc = join(folder, 'node_modules', 'typescript', 'bin', 'tsc')
-  const { code, output } = await runCommand(process.execPath, [tsc, '--build', copy, folder])
-  if (code !== 0) throw new SetupError(`The build of ${folder} failed:\n${output}`)
+  // Given both projects at once, the compiler would build them in parallel.
+  for (const project of [copy, folder]) {
+    const { code, output } = await runCommand(process.execPath, [tsc, '--build', project])
+    if (code !== 0) throw new SetupError(`The build of ${folder} failed:\n${output}`)
+  }
 }

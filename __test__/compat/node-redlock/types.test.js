@@ -10,7 +10,7 @@ const { root } = require('../../e2e/package/packed')
 const { makeProject, peers } = require('./project')
 
 for (const [compiler, modules] of [
-  ['typescript-5.4', 'node10'],
+  ['typescript-5.6', 'node10'],
   ['typescript-latest', 'nodenext'],
 ]) {
   test(`programs written for redlock 4, redlock 5 and their fork compile against quorlock-redlock (${compiler}, ${modules})`, () => {

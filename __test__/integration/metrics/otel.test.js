@@ -13,7 +13,7 @@ const { captureWarnings } = require('../../helpers/warnings')
 const prom = require('./helpers')
 
 const { PrometheusSerializer } = loadTool('@opentelemetry/exporter-prometheus')
-const { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } = loadTool('@opentelemetry/sdk-trace-base')
+const { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } = loadTool('@opentelemetry/sdk-trace')
 const { MeterProvider, MetricReader, DataPointType } = loadTool('@opentelemetry/sdk-metrics')
 
 /** Collects when the test asks for it, and not by a timer. */
@@ -74,7 +74,7 @@ test('a call that waits for a lock creates an OpenTelemetry span with the id of 
   const redlock = await connectRedlock(t, 'memory')
   const { meter } = makeMeter(t)
   const spans = new InMemorySpanExporter()
-  const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] })
+  const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] })
   t.after(() => provider.shutdown())
   observe(t, { redlock, meter, tracer: provider.getTracer('orders') })
   const key = uniqueKey()

@@ -4,7 +4,6 @@
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
-const { createRequire } = require('node:module')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { pathToFileURL } = require('node:url')
@@ -24,7 +23,7 @@ const TABLE = 'CREATE TABLE "Book" (id text PRIMARY KEY, stock int NOT NULL, fen
 const withLongTimeouts = (code) =>
   code.replace('super({', '$& transactionOptions: { maxWait: 60_000, timeout: 60_000 },')
 
-/** Builds the page in a project of its own. Resolves with the samples' exports, and the project's `require`. */
+/** Builds the page in a project of its own. Resolves with the samples' exports, and `load`, which imports a package there. */
 async function buildRecipe() {
   const { folder } = await makeWorkspace({
     '.': ['@types'],
@@ -41,10 +40,15 @@ async function buildRecipe() {
   const samples = readSamples([PAGE])
   for (const { name, code } of samples) fs.writeFileSync(path.join(folder, 'src', name), withLongTimeouts(code))
   const files = samples.map(({ name }) => `src/${name}`)
-  const flags = ['--experimentalDecorators', '--emitDecoratorMetadata', '--exactOptionalPropertyTypes', 'false']
+  const decorators = ['--experimentalDecorators', '--emitDecoratorMetadata']
+  const flags = ['--ignoreConfig', ...decorators, '--exactOptionalPropertyTypes', 'false']
   compile('typescript', files, { cwd: folder, skipLibCheck: true, flags, outDir: 'built' })
 
-  const recipe = { require: createRequire(path.join(folder, 'package.json')) }
+  // Some packages have a second copy for CommonJS, whose classes are not those that the samples inject.
+  const loader = path.join(folder, 'load.mjs')
+  fs.writeFileSync(loader, 'export const load = (name) => import(name)')
+
+  const recipe = { ...(await import(pathToFileURL(loader))) }
   for (const file of files) {
     Object.assign(recipe, await import(pathToFileURL(path.join(folder, 'built', file.replace(/ts$/, 'js')))))
   }
@@ -62,10 +66,11 @@ describe('the Prisma recipe', () => {
 
   /** Starts an application with all services of the page, and five copies of the novel. */
   async function startShop(t, { fencing = true } = {}) {
-    const { require: load, BooksService, CheckoutService, PrismaService, StockService } = recipe
-    const { RedlockModule, RedlockService } = load('quorlock/nestjs')
-    const { ClsPluginTransactional } = load('@nestjs-cls/transactional')
-    const { TransactionalAdapterPrisma } = load('@nestjs-cls/transactional-adapter-prisma')
+    const { load, BooksService, CheckoutService, PrismaService, StockService } = recipe
+    const { RedlockModule, RedlockService } = await load('quorlock/nestjs')
+    const { ClsModule } = await load('nestjs-cls')
+    const { ClsPluginTransactional } = await load('@nestjs-cls/transactional')
+    const { TransactionalAdapterPrisma } = await load('@nestjs-cls/transactional-adapter-prisma')
 
     const db = openPool(t, postgres.url)
     await db.query(`DROP TABLE IF EXISTS "Book"; ${TABLE}; INSERT INTO "Book" VALUES ('novel', 5)`)
@@ -78,11 +83,11 @@ describe('the Prisma recipe', () => {
       imports: [
         RedlockModule.forRoot({ nodes: cluster.urls, ...PATIENT, wait: 120_000, fencing }),
         database,
-        load('nestjs-cls').ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
+        ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
       ],
       providers: [BooksService, CheckoutService, StockService],
     }
-    const { NestFactory } = load('@nestjs/core')
+    const { NestFactory } = await load('@nestjs/core')
     const app = await NestFactory.createApplicationContext(shop, { logger: ['error'], abortOnError: false })
     t.after(() => app.close())
 

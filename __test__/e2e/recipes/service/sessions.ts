@@ -20,12 +20,12 @@ import {
 import { NestFactory } from '@nestjs/core'
 import { ExpressAdapter } from '@nestjs/platform-express'
 import { FastifyAdapter } from '@nestjs/platform-fastify'
+import { RedisStore } from 'connect-redis'
 import { RedlockModule, RequestSignal } from 'quorlock/nestjs'
 import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
 const session = require('express-session')
-const { RedisStore } = require('connect-redis')
 const { createClient } = require('redis')
 const { isFastify, hasBase64Ids, locks, storeUrl } = JSON.parse(process.argv[2] as string)
 

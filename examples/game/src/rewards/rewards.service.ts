@@ -3,7 +3,7 @@
 
 import { type BeforeApplicationShutdown, Injectable, Logger, type OnModuleInit } from '@nestjs/common'
 import { Interval } from '@nestjs/schedule'
-import PgBoss from 'pg-boss'
+import { PgBoss } from 'pg-boss'
 import { DataSource, type EntityManager } from 'typeorm'
 import { database } from '../database/database.js'
 import { repeated } from '../database/errors.js'
@@ -25,7 +25,8 @@ export class RewardsService implements OnModuleInit, BeforeApplicationShutdown {
   private readonly logger = new Logger(RewardsService.name)
   private readonly boss = new PgBoss({
     ...database.extra, // the same limits as all other connections
-    ...{ connectionString: settings.databaseUrl, max: 3, maintenanceIntervalSeconds: 1, schedule: false },
+    ...{ connectionString: settings.databaseUrl, max: 3, schedule: false },
+    ...{ superviseIntervalSeconds: 1, monitorIntervalSeconds: 1 }, // finds the jobs of a killed process
   })
   private paying?: Promise<void>
 
@@ -37,7 +38,7 @@ export class RewardsService implements OnModuleInit, BeforeApplicationShutdown {
     await this.boss.start()
     const retries = { retryLimit: 10, retryBackoff: true, expireInSeconds: 10 }
     await repeated(() => this.boss.createQueue(FAILED))
-    await repeated(() => this.boss.createQueue(QUEUE, { name: QUEUE, ...retries, deadLetter: FAILED }))
+    await repeated(() => this.boss.createQueue(QUEUE, { ...retries, deadLetter: FAILED }))
   }
 
   async beforeApplicationShutdown() {

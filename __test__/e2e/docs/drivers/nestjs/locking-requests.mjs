@@ -52,7 +52,7 @@ export default {
     const { PGHOST: host, PGPORT: port, PGUSER: user, PGDATABASE: dbName } = process.env
     const options = { entities: [Account, cards], host, port, user, dbName }
     const { em, schema } = await require('@mikro-orm/postgresql').MikroORM.init(options)
-    await schema.createSchema()
+    await schema.create()
     await em.fork().insert(Card, { id: 1, account: await em.fork().insert(Account, { balance: 0 }) })
 
     const app = await startApp({ providers: [{ provide: EntityManager, useValue: em }, CardsService] })

@@ -13,12 +13,13 @@ export default {
     assert.doesNotMatch(text, /lock:order|sku/)
   },
 
-  'telemetry.module.ts': async ({ TelemetryModule }, { startApp, require }) => {
-    // A tracer, unlike a meter, also works if the SDK starts after it was created.
-    const { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } = require('@opentelemetry/sdk-trace-base')
+  'telemetry.module.ts': async ({ TelemetryModule }, { startApp, require, load }) => {
+    // A tracer, unlike a meter, also works if the SDK starts after it was created, through the same copy of the API.
+    const { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } = require('@opentelemetry/sdk-trace')
     const exporter = new InMemorySpanExporter()
-    const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })
-    require('@opentelemetry/api').trace.setGlobalTracerProvider(provider)
+    const provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] })
+    const { trace } = await load(require.resolve('@opentelemetry/api').replace(/cjs$/, 'mjs'))
+    trace.setGlobalTracerProvider(provider)
 
     const redlock = (await startApp(TelemetryModule)).get(require('quorlock/nestjs').RedlockService)
     const lock = await redlock.acquire('lock:order:42', 30_000)
