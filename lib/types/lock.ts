@@ -314,12 +314,4 @@ export interface FencedDistributedLock extends DistributedLock {
  *   the error of that call, whose callback has not run.
  */
 export type LostReason =
-  | 'expired'
-  | 'gone'
-  | 'maxHold'
-  | 'stalled'
-  | 'revoked'
-  | 'closed'
-  | 'broken'
-  | 'released'
-  | 'ticket'
+  'expired' | 'gone' | 'maxHold' | 'stalled' | 'revoked' | 'closed' | 'broken' | 'released' | 'ticket'

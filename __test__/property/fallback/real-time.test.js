@@ -45,7 +45,7 @@ function createClock() {
   let timers = []
 
   async function advance(ms) {
-    for (const end = now + ms; now < end; ) {
+    for (const end = now + ms; now < end;) {
       await sleep(TICK_MS)
       now += TICK_MS
 

@@ -62,7 +62,7 @@ async function run(history, open) {
 async function shorten(history, open) {
   let shortest = history
   for (let size = history.length >> 1; size >= 1; size >>= 1) {
-    for (let at = 0; at < shortest.length; ) {
+    for (let at = 0; at < shortest.length;) {
       const fewer = shortest.toSpliced(at, size)
       if ((await run(fewer, open)).error) shortest = fewer
       else at += size
