@@ -57,7 +57,7 @@ export class Server {
   /** Starts a long-running program, and resolves with its process once the output matches `isReady`. */
   async serve(program, args, isReady = READY) {
     const { child, tail } = this.#spawn(program, args)
-    const { promise: ready, resolve, reject } = withResolvers()
+    const { promise: ready, resolve, reject } = Promise.withResolvers()
     const checkReady = () => isReady.test(tail()) && resolve()
     child.stdout.on('data', checkReady)
     child.stderr.on('data', checkReady)
@@ -110,10 +110,4 @@ function getUnprivilegedUser() {
   if (process.getuid?.() !== 0) return undefined
   const id = (option) => Number(execFileSync('id', [option, 'nobody'], { encoding: 'utf8' }))
   return { uid: id('-u'), gid: id('-g') }
-}
-
-function withResolvers() {
-  const settle = {}
-  const promise = new Promise((resolve, reject) => Object.assign(settle, { resolve, reject }))
-  return { promise, ...settle }
 }

@@ -34,11 +34,8 @@ export class Client {
     const request = { application, method, path, body: options?.body, startedAt: performance.now() }
     this.unanswered.add(request)
 
-    // Node.js 20 may garbage-collect an `AbortSignal.timeout()` that only `AbortSignal.any()` refers to, before it fires.
-    const timeout = new AbortController()
-    const timer = setTimeout(() => timeout.abort(), LIMIT_MS).unref()
     try {
-      const signal = AbortSignal.any([timeout.signal, application.gone])
+      const signal = AbortSignal.any([AbortSignal.timeout(LIMIT_MS), application.gone])
       const response = await fetch(`${application.url}${path}`, { method, ...options, signal })
       const isJson = response.headers.get('content-type')?.includes('json')
       const body = isJson ? await response.json() : await response.text()
@@ -47,7 +44,6 @@ export class Client {
     } catch {
       return this.#send(method, path, options, [...asked, application])
     } finally {
-      clearTimeout(timer)
       this.unanswered.delete(request)
     }
   }

@@ -38,7 +38,7 @@ export function withDeferredRelease<T>(
   return new Promise((resolve, reject) => {
     const holdUntilReleased = async (lock: Lock) => {
       const lease = LockHandle.getLease(lock)
-      const released = createDeferred<void>()
+      const released = Promise.withResolvers<void>()
       const lockEnded = whenAborted(lease.signal)
 
       let hasCallbackEnded = false
@@ -55,7 +55,7 @@ export function withDeferredRelease<T>(
       }
 
       // The hook runs first, so that `fn` is never called if the hook throws.
-      const result = createDeferred<T>()
+      const result = Promise.withResolvers<T>()
       const hookResult = deferRelease(release, result.promise)
       result.resolve((async () => fn(lock))())
 
@@ -121,18 +121,4 @@ async function releaseIfHookRejects(
     const message = `the function \`deferRelease\` of a lock failed, so the lock ends with its function: ${getErrorMessage(error)}`
     emitter.warn('DEFER_RELEASE', message, error)
   }
-}
-
-interface Deferred<T> {
-  promise: Promise<T>
-  resolve: (value: T | PromiseLike<T>) => void
-}
-
-/** Stands in for `Promise.withResolvers()`, which Node.js has only since version 22. */
-function createDeferred<T>(): Deferred<T> {
-  let resolve!: Deferred<T>['resolve'] // the executor runs synchronously
-  const promise = new Promise<T>((resolvePromise) => {
-    resolve = resolvePromise
-  })
-  return { promise, resolve }
 }

@@ -43,7 +43,7 @@ export function resolveRetry({ wait, retryCount, retryDelay }: RetryOptions, bas
 
   const delay = retryDelay ?? base.retryDelay
   const retryDelayMax = Math.max(base.retryDelayMax, delay)
-  // Most calls with options end here, and Node.js 20 spreads objects slowly.
+  // Most calls with options end here, so this path spreads no objects.
   if (wait !== undefined && retryCount === undefined) return { wait, retryDelay: delay, retryDelayMax }
 
   const delays = { retryDelay: delay, retryDelayMax }

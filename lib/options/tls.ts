@@ -36,6 +36,7 @@ export const SOCKET_TUNING_OPTIONS = [
   'allowHalfOpen',
   'autoSelectFamily',
   'autoSelectFamilyAttemptTimeout',
+  'certificateCompression',
   'enableTrace',
   'highWaterMark',
   'hints',
@@ -221,27 +222,16 @@ function decodeUtf8(view: ArrayBufferView): string {
 
 // -- The certificates that Node.js trusts
 
-/** What we use of node:tls. `getCACertificates` was added in Node.js 22.15. */
-interface TlsModule {
-  rootCertificates: readonly string[]
-  getCACertificates?: (type: 'default') => readonly string[]
-}
-
 let defaultCaCerts: string | undefined
 
 /** Files that cannot be read are skipped silently, because Node.js itself warns about them. */
 function getDefaultCaCerts(): string {
   if (defaultCaCerts !== undefined) return defaultCaCerts
 
-  const tls: TlsModule = require('node:tls')
-  const { getCACertificates = () => tls.rootCertificates } = tls
-  const trusted = usesOpenSslStore() ? readOpenSslStore() : getCACertificates('default')
+  const { getCACertificates }: typeof import('node:tls') = require('node:tls')
+  const trusted = usesOpenSslStore() ? [...readOpenSslStore(), ...getCACertificates('extra')] : getCACertificates()
 
-  // Before 22.15, Node.js does not report the certificates from this file.
-  const extraFile = process.env.NODE_EXTRA_CA_CERTS
-  const extra = extraFile === undefined ? [] : readCertificateFile(extraFile)
-
-  defaultCaCerts = [...trusted, ...extra].join('\n')
+  defaultCaCerts = trusted.join('\n')
   return defaultCaCerts
 }
 
