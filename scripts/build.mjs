@@ -21,8 +21,6 @@ if (argv.includes('--quick')) {
   await ensurePackages()
   const output = join('target', 'addon')
   rmSync(join(root, output), { recursive: true, force: true })
-  // mimalloc embeds its compilation date, so we fix the date to keep the build reproducible.
-  process.env.SOURCE_DATE_EPOCH = '0'
   // On Alpine for arm64, the napi CLI would link with a cross compiler that Alpine does not have.
   if (!argv.includes('--target')) process.env.CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER ??= 'cc'
   await run('npx', [

@@ -88,14 +88,14 @@ test('Jest 30 finds no open handles after tests that use locks', async () => {
   assert.doesNotMatch(output, /open handle/)
 })
 
-test('the unit tests of an application that uses quorlock pass under Vitest 4', async () => {
+test('the unit tests of an application that uses quorlock pass under Vitest 5', async () => {
   assert.match(await runVitest([]), new RegExp(`Test Files {2}${specs.length} passed`))
 })
 
-test('locks work under Vitest 4 when fake timers are enabled before quorlock is loaded', async () => {
+test('locks work under Vitest 5 when fake timers are enabled before quorlock is loaded', async () => {
   assert.match(await runVitest(['timers'], { QUORLOCK_TEST_FAKED: '1' }), /Test Files {2}1 passed/)
 })
 
-test('Vitest 4 prints the full explanation of a lock error that fails a test', async () => {
+test('Vitest 5 prints the full explanation of a lock error that fails a test', async () => {
   await assert.rejects(runVitest([], {}, [FAILING_TEST]), FULL_TEXT)
 })

@@ -8,7 +8,7 @@ const { test } = require('node:test')
 const { QuorumUnavailableError } = require('../..')
 const { CircuitBreaker } = require('../../dist/fallback/circuit-breaker')
 const { PARTS } = require('../../dist/runtime/symbols')
-const { createDeferred, open, outcome } = require('./test-redlock/helpers')
+const { open, outcome } = require('./test-redlock/helpers')
 
 const REQUEST = { key: 'key', ttl: 2000, signal: null }
 const OUTAGE = new QuorumUnavailableError('too few nodes have voted in time', { key: 'key', attempts: 1 })
@@ -123,7 +123,7 @@ test('waiters move to the fallback if a node that was still connecting fails wit
 test('a lock that is granted while its call is being withdrawn reaches that call', async (t) => {
   const { nodes, breaker } = createBreaker(t)
   await nodes.failNodes(3)
-  const grant = createDeferred()
+  const grant = Promise.withResolvers()
   const call = outcome(breaker.chooseRoute('key').wait(REQUEST, () => grant.promise))
   await nodes.advance(3000)
 

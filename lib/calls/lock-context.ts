@@ -1,5 +1,5 @@
 // The hook by which a subclass gives the callbacks of its locks an async context. Only the instances of the NestJS
-// module do, because tracking async context slows down every promise of the process in older versions of Node.js.
+// module do, because only that module has `currentLock()`, and a context has a cost for each call.
 
 import type { LockCallback } from '../lock/source'
 import type { Lock, LockKey, WithLockOptions } from '../types'

@@ -14,9 +14,9 @@ export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext
  * Starts a call whose callback runs in the context of its lock.
  *
  * The call itself runs outside its caller's locks, and only the callback gets them back. That is because a lease holds
- * promises, such as that of its release, and a promise can hold the async context in which it was
- * created. Each lock would therefore keep its caller's lock in memory, and a poller that schedules its next round from
- * within its lock would keep all earlier rounds.
+ * timers and the reactions of promises, and those hold the async context in which they were created. Each lock could
+ * therefore keep its caller's lock in memory, and a poller that schedules its next round from within its lock would
+ * keep all earlier rounds.
  *
  * @param start starts the call, with a wrapper around `callback`
  */

@@ -10,7 +10,6 @@ const { before, test } = require('node:test')
 const { pathToFileURL } = require('node:url')
 const { compile } = require('../../../testbed/compilers')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
-const { createDeferred } = require('../../unit/test-redlock/helpers')
 const { makeWorkspace, root } = require('./samples')
 
 /** Each creates a consumer. `connection` resolves once the term has ended. */
@@ -35,7 +34,7 @@ const CONSUMERS = {
   }),
 
   'stays in start() until it is stopped': () => ({
-    stopped: createDeferred(),
+    stopped: Promise.withResolvers(),
     async start() {
       this.isRunning = true
       await this.stopped.promise
@@ -47,7 +46,7 @@ const CONSUMERS = {
   }),
 
   'tries to connect until it is stopped': () => ({
-    stopped: createDeferred(),
+    stopped: Promise.withResolvers(),
     async start() {
       await this.stopped.promise
       throw new Error('closed')
@@ -113,7 +112,7 @@ const ENDINGS = {
 for (const [ending, endTerm] of Object.entries(ENDINGS)) {
   for (const [kind, createConsumer] of Object.entries(CONSUMERS)) {
     test(`after ${ending}, the example of @LeaderElection has stopped a consumer that ${kind}`, async (t) => {
-      const connection = createDeferred()
+      const connection = Promise.withResolvers()
       const consumer = createConsumer(connection.promise)
       const relay = new OutboxRelay(consumer)
       const started = t.mock.method(consumer, 'start').mock

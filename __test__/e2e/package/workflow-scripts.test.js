@@ -13,7 +13,7 @@ const { parsePackReport } = require('../../../scripts/support/npm-pack.cjs')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { pack, root, temporaryFolder } = require('./packed')
 
-test('the scripts can parse the JSON output of "npm pack" from npm 10, 11 and 12', () => {
+test('the scripts can parse the JSON output of "npm pack" from npm 11 and 12', () => {
   const report = { name: 'quorlock', filename: 'quorlock-0.1.0.tgz' }
   assert.deepEqual(parsePackReport(JSON.stringify([report])), report)
   assert.deepEqual(parsePackReport(JSON.stringify({ quorlock: report })), report)

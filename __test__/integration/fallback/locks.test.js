@@ -8,7 +8,6 @@ const { describe, test } = require('node:test')
 const { openWithNodesDown } = require('./unreachable-nodes')
 const { uniqueKey, LockLostError } = require('../../helpers/quorlock')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
-const { createDeferred } = require('../../unit/test-redlock/helpers')
 
 describe("locks of the 'local' fallback", () => {
   test("stats() counts the held locks and waiting calls of the 'local' fallback", async (t) => {
@@ -30,7 +29,7 @@ describe("locks of the 'local' fallback", () => {
   test("close() revokes locks of the 'local' fallback after its timeout, so a call with throwIfLost rejects", async (t) => {
     const redlock = await openWithNodesDown(t)
     const lock = await redlock.acquire(uniqueKey(), 20_000)
-    const entered = createDeferred()
+    const entered = Promise.withResolvers()
     const late = async ({ signal }) => {
       entered.resolve()
       await once(signal, 'abort')

@@ -28,13 +28,4 @@ function outcome(promise) {
   return seen
 }
 
-/** A promise, and `resolve`, which resolves it. */
-function createDeferred() {
-  let resolve
-  const promise = new Promise((resolvePromise) => {
-    resolve = resolvePromise
-  })
-  return { promise, resolve }
-}
-
-module.exports = { open, openWithFallback, outcome, createDeferred }
+module.exports = { open, openWithFallback, outcome }

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const { test } = require('node:test')
 const { setTimeout: sleep } = require('node:timers/promises')
-const { createDeferred, open, openWithFallback, outcome } = require('./helpers')
+const { open, openWithFallback, outcome } = require('./helpers')
 
 const TTL = 30_000
 
@@ -22,7 +22,7 @@ function startCandidate(redlock, options, lead = ({ signal }) => once(signal, 'a
 
 test('a leader elected by runAsLeader() keeps its lock beyond maxHold, and another process takes over when its function returns', async (t) => {
   const redlock = open(t, { maxHold: 60_000 })
-  const work = createDeferred()
+  const work = Promise.withResolvers()
   const first = startCandidate(redlock, {}, () => work.promise)
   await redlock.settled()
   const second = startCandidate(open(t, { with: redlock }))
@@ -38,7 +38,7 @@ for (const how of ['signal', 'close']) {
   test(`${how === 'signal' ? 'aborting runAsLeader()' : 'close()'} aborts the leader's signal, but keeps the lock until the leader's function has settled`, async (t) => {
     const redlock = open(t)
     const stop = new AbortController()
-    const cleanUp = createDeferred()
+    const cleanUp = Promise.withResolvers()
     const leader = startCandidate(redlock, { signal: stop.signal }, () => cleanUp.promise)
     await redlock.settled()
     const follower = startCandidate(redlock, { signal: stop.signal })
@@ -68,7 +68,7 @@ const REACTIONS = {
 for (const [name, react] of Object.entries(REACTIONS)) {
   test(`after a lost lock, runAsLeader() waits until the leader's function ${name}, and then campaigns again`, async (t) => {
     const redlock = open(t)
-    const cleanUp = createDeferred()
+    const cleanUp = Promise.withResolvers()
     const { terms, end } = startCandidate(redlock, {}, async (lock) => {
       await once(lock.signal, 'abort')
       await cleanUp.promise
@@ -110,7 +110,7 @@ test("runAsLeader() rejects and stops campaigning if the leader's function throw
 
 test("when a leader's function throws, its signal aborts before another process takes over", async (t) => {
   const redlock = open(t)
-  const work = createDeferred()
+  const work = Promise.withResolvers()
   const error = new Error('a bug')
   const first = startCandidate(redlock, {}, () => work.promise.then(() => Promise.reject(error)))
   await redlock.settled()

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { createDeferred, open, outcome } = require('./helpers')
+const { open, outcome } = require('./helpers')
 
 test('a ticket of a TestRedlock expires by the manual clock', async (t) => {
   const redlock = open(t)
@@ -42,7 +42,7 @@ test('loseLock() of a TestRedlock deletes a ticket, but rejects if the ticket ha
 test('close() lets a sender finish discarding its ticket, even if that has to wait for the nodes', async (t) => {
   const redlock = open(t)
   const other = open(t, { with: redlock })
-  const discarding = createDeferred()
+  const discarding = Promise.withResolvers()
   const call = redlock.withLock('export', 5000, async (lock) => {
     const ticket = await lock.transfer(600_000)
     await redlock.failNodes(3)
@@ -61,7 +61,7 @@ test('close() lets a sender finish discarding its ticket, even if that has to wa
 
 test('close() waits for a callback that has transferred its lock, and has yet to send the ticket', async (t) => {
   const redlock = open(t)
-  const [transferred, sent] = [createDeferred(), createDeferred()]
+  const [transferred, sent] = [Promise.withResolvers(), Promise.withResolvers()]
   const call = redlock.withLock('export', 5000, async (lock) => {
     transferred.resolve(await lock.transfer(600_000))
     await sent.promise

@@ -52,10 +52,7 @@ export class RewardsService implements OnModuleInit, BeforeApplicationShutdown {
     await this.boss.send(QUEUE, { combatId }, { db })
   }
 
-  /**
-   * Polls for jobs, because `boss.work()` would crash the process if the database became unreachable at the end of a
-   * job.
-   */
+  /** Polls for jobs, and pays one batch at a time. */
   @Interval(500)
   async look() {
     if (this.paying) return
