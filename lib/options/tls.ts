@@ -49,6 +49,7 @@ export const SOCKET_TUNING_OPTIONS = [
   'session',
   'signal',
   'timeout',
+  'typeOfService',
   'writable',
 ]
 

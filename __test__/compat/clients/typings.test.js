@@ -13,7 +13,7 @@ const { parseNodes } = require('../../../dist/options/nodes')
 const ROOT = path.join(__dirname, '../../..')
 
 const REFUSED = new Set([
-  ...['blockList', 'fd', 'localAddress', 'localPort', 'lookup', 'socket'],
+  ...['blockList', 'fd', 'handle', 'localAddress', 'localPort', 'lookup', 'socket'],
   ...['allowPartialTrustChain', 'clientCertEngine', 'crl', 'ecdhCurve', 'privateKeyEngine', 'privateKeyIdentifier'],
   ...['pskCallback', 'secureContext', 'secureOptions', 'sigalgs'],
 ])
