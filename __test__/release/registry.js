@@ -42,6 +42,8 @@ async function startRegistry(t, verdaccio, upstream) {
   const env = {
     npm_config_userconfig: npmrc,
     npm_config_registry: url,
+    pnpm_config_userconfig: npmrc,
+    pnpm_config_registry: url,
     YARN_REGISTRY: url,
     YARN_CACHE_FOLDER: path.join(folder, 'yarn'),
   }
