@@ -14,16 +14,26 @@
 //!
 //! The local queues know nothing about other processes. An eligible waiter still has to win a round.
 
+mod delegation;
+mod eligibility;
+mod order;
+mod permits;
+mod sightings;
+mod time_slices;
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
-use core::ops::RangeBounds;
 
+#[cfg(test)]
+pub(crate) use self::eligibility::WAITERS_VISITED;
+use self::order::{ARRIVAL_ORIGIN, WaiterOrder};
+use self::permits::Permit;
+pub use self::permits::parse_permit_key;
 use crate::api::AcquireParams;
-use crate::key_layout::PERMIT_INFIX;
 use crate::keys::{KeyMask, Keys};
-use crate::mode::{LockMode, MAX_PERMITS};
+use crate::mode::LockMode;
 use crate::prelude::*;
-use crate::queue::sightings::{CallNumber, Evidence, MinorityLock, Sightings};
+use crate::queue::sightings::{CallNumber, Evidence, Sightings};
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
@@ -32,92 +42,6 @@ use crate::time::Instant;
 /// How many queues are cached after their last call has ended, so that the next call for the same key continues the
 /// time slice instead of getting a new one.
 const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "model-check") { 0 } else { 64 };
-
-/// The Redis key of a permit. Permit 0 is the user's key itself, so it conflicts with exclusive and shared locks.
-fn permit_key(base: &Arc<str>, permit: usize) -> Arc<str> {
-    if permit == 0 { base.clone() } else { format!("{base}{PERMIT_INFIX}{permit}").into() }
-}
-
-/// Splits a Redis key into the user's key and the index of the permit, which is 0 for an ordinary key.
-pub fn parse_permit_key(key: &str) -> (&str, usize) {
-    // This runs for each grant, and finding the last colon is faster than searching for the whole infix.
-    let (rest, permit) = key.split_at(key.rfind(':').map_or(0, |colon| colon + 1));
-    rest.strip_suffix(PERMIT_INFIX).and_then(|base| Some((base, permit.parse().ok()?))).unwrap_or((key, 0))
-}
-
-/// How this process uses one permit of a key. Shared holders are tracked apart, in [`LocalQueue::shared_holders`].
-#[derive(Clone, Debug, Hash)]
-struct Permit {
-    key: Arc<str>,
-    /// The call that holds the permit or, for a semaphore, has reserved it for a round.
-    owner: Option<SlotId>,
-    /// Whether `owner` holds the permit, rather than having reserved it.
-    is_held: bool,
-    sightings: Sightings,
-}
-
-impl Permit {
-    fn new(key: Arc<str>) -> Self {
-        Self { key, owner: None, is_held: false, sightings: Sightings::default() }
-    }
-}
-
-/// The sort key of a waiter in its local queues: first its lock mode, and then its order of arrival.
-///
-/// Grouping the waiters by mode makes it cheap to find the first waiter of each mode, however many others wait. Shared
-/// waiters sort first, then exclusive ones, and then semaphores by their limit. Both parts are packed into one integer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct WaiterOrder(u64);
-
-const ARRIVAL_BITS: u32 = 56;
-/// Arrival numbers count up from here for the back of a queue, and down for its front. No process lives long enough to
-/// exhaust either direction.
-const ARRIVAL_ORIGIN: u64 = 1 << (ARRIVAL_BITS - 1);
-
-impl WaiterOrder {
-    const fn new(mode: LockMode, arrival: u64) -> Self {
-        debug_assert!(arrival < 1 << ARRIVAL_BITS, "the arrival number overflows into the mode");
-
-        let group = match mode {
-            LockMode::Shared => 0,
-            LockMode::Exclusive => 1,
-            LockMode::Semaphore(limit) => {
-                debug_assert!(limit >= 2 && limit <= MAX_PERMITS, "a semaphore's limit is out of range");
-                limit as u64
-            }
-        };
-        Self(group << ARRIVAL_BITS | arrival)
-    }
-
-    /// The inclusive lower bound of all waiters with this mode.
-    const fn lower_bound(mode: LockMode) -> Self {
-        Self::new(mode, 0)
-    }
-
-    /// The exclusive upper bound of all waiters with this mode.
-    const fn upper_bound(mode: LockMode) -> Self {
-        Self(Self::lower_bound(mode).0 + (1 << ARRIVAL_BITS))
-    }
-
-    const fn mode(self) -> LockMode {
-        match self.0 >> ARRIVAL_BITS {
-            0 => LockMode::Shared,
-            1 => LockMode::Exclusive,
-            limit => LockMode::Semaphore(limit as usize),
-        }
-    }
-
-    /// The arrival number, which is smaller for waiters that go first.
-    const fn arrival(self) -> u64 {
-        self.0 & ((1 << ARRIVAL_BITS) - 1)
-    }
-}
-
-#[cfg(test)]
-std::thread_local! {
-    /// How many waiters the queues have iterated over. Tests use it to check the cost of an operation.
-    pub(crate) static WAITERS_VISITED: core::cell::Cell<usize> = const { core::cell::Cell::new(0) };
-}
 
 /// The waiters and holders of one key in this process.
 ///
@@ -144,35 +68,6 @@ struct LocalQueue {
 }
 
 impl LocalQueue {
-    fn grow_permits(&mut self, limit: usize) {
-        while self.permits.len() < limit {
-            let key = permit_key(&self.permits[0].key, self.permits.len());
-            self.permits.push(Permit::new(key));
-        }
-    }
-
-    fn range(&self, orders: impl RangeBounds<WaiterOrder>) -> impl DoubleEndedIterator<Item = (WaiterOrder, SlotId)> {
-        let waiters = self.waiters.range(orders).map(|(order, call)| (*order, *call));
-        #[cfg(test)]
-        let waiters = waiters.inspect(|_| WAITERS_VISITED.set(WAITERS_VISITED.get() + 1));
-        waiters
-    }
-
-    /// The first waiter of each lock mode. Semaphores with different limits count as different modes.
-    fn heads(&self) -> impl Iterator<Item = (WaiterOrder, SlotId)> {
-        let last_mode = self.waiters.last_key_value().map(|(order, _)| order.mode());
-        let next_head = move |(order, _): &(WaiterOrder, _)| {
-            let later_modes = WaiterOrder::upper_bound(order.mode())..;
-            if Some(order.mode()) == last_mode { None } else { self.range(later_modes).next() }
-        };
-        core::iter::successors(self.range(..).next(), next_head)
-    }
-
-    /// The first waiter whose limit covers this permit.
-    fn head(&self, permit: usize) -> Option<(WaiterOrder, SlotId)> {
-        self.heads().filter(|(order, _)| permit < order.mode().permit_count()).min_by_key(|(order, _)| order.arrival())
-    }
-
     /// The call that all others wait for: a holder, or else the delegate, or else a call that has reserved a permit,
     /// or else the head.
     fn foremost_call(&self) -> Option<SlotId> {
@@ -182,136 +77,6 @@ impl LocalQueue {
             .or(self.delegate)
             .or_else(|| self.permits.iter().find_map(|permit| permit.owner))
             .or_else(|| self.head(0).map(|(_, call)| call))
-    }
-
-    /// The shared waiters that no waiter of another mode is ahead of, beginning at the arrival number `from`.
-    fn leading_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotId> {
-        let other_heads = self.heads().filter(|(order, _)| !order.mode().is_shared());
-        let end = match other_heads.map(|(order, _)| order.arrival()).min() {
-            Some(arrival) => WaiterOrder::new(LockMode::Shared, arrival.max(from)),
-            None => WaiterOrder::upper_bound(LockMode::Shared),
-        };
-        self.range(WaiterOrder::new(LockMode::Shared, from)..end).map(|(_, call)| call)
-    }
-
-    /// The eligible shared waiters, beginning at the arrival number `from`.
-    fn eligible_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotId> {
-        let can_share = !self.permits[0].is_held;
-        can_share.then(|| self.leading_shared(from)).into_iter().flatten()
-    }
-
-    /// How many of the first `limit` permits this process does not hold.
-    fn available_permits(&self, limit: usize) -> usize {
-        let is_available =
-            |(index, permit): &(usize, &Permit)| !permit.is_held && (*index > 0 || self.shared_holders.is_empty());
-        self.permits.iter().enumerate().take(limit).filter(is_available).count()
-    }
-
-    /// The eligible waiters that want a permit for themselves, that is, exclusive and semaphore waiters. A waiter is
-    /// eligible if its limit covers more available permits than there are eligible waiters ahead of it.
-    fn eligible_non_shared(&self) -> Vec<(WaiterOrder, SlotId)> {
-        let available = if self.waiters.is_empty() { 0 } else { self.available_permits(self.permits.len()) };
-        if available == 0 {
-            return Vec::new();
-        }
-        let mut eligible_ahead = self.eligible_shared(0).take(available).count();
-
-        // At most `available` waiters of each mode can be eligible, so the rest of a long queue is never visited.
-        let mut candidates: Vec<_> = self
-            .heads()
-            .filter(|(order, _)| !order.mode().is_shared())
-            .flat_map(|(order, _)| self.range(order..WaiterOrder::upper_bound(order.mode())).take(available))
-            .collect();
-        candidates.sort_unstable_by_key(|(order, _)| order.arrival());
-
-        candidates.retain(|(order, _)| {
-            let limit = order.mode().permit_count();
-            let within_limit = if limit < self.permits.len() { self.available_permits(limit) } else { available };
-            let is_eligible = eligible_ahead < within_limit;
-            eligible_ahead += usize::from(is_eligible);
-            is_eligible
-        });
-        candidates
-    }
-
-    /// Whether this waiter is in the queue and eligible. Usually all waiters have the same mode, and then it is enough
-    /// to count those ahead, without building the list of all eligible waiters.
-    fn is_eligible(&self, order: WaiterOrder) -> bool {
-        if order.mode().is_shared() {
-            return !self.permits[0].is_held
-                && self.waiters.contains_key(&order)
-                && self.leading_shared(order.arrival()).next().is_some();
-        }
-
-        let available = self.available_permits(order.mode().permit_count());
-        if available == 0 || !self.waiters.contains_key(&order) {
-            return false;
-        }
-
-        let ahead = self.range(WaiterOrder::lower_bound(order.mode())..order).take(available).count();
-        let has_single_mode = || self.heads().nth(1).is_none();
-        ahead < available && (has_single_mode() || self.eligible_non_shared().iter().any(|(other, _)| *other == order))
-    }
-
-    /// Removes a waiter, and adds the shared waiters that only it was holding up to `runnable`.
-    fn remove(&mut self, order: WaiterOrder, runnable: &mut Vec<SlotId>) {
-        if self.waiters.remove(&order).is_some() && !order.mode().is_shared() {
-            runnable.extend(self.eligible_shared(order.arrival()));
-        }
-    }
-
-    /// Ends a waiter's role as a follower or as the delegate, if it has one. If the delegate has got the lock, all its
-    /// followers become runnable. If it has given up, the first follower becomes runnable as the new delegate.
-    fn end_delegation(&mut self, order: WaiterOrder, call: SlotId, has_lock: bool, runnable: &mut Vec<SlotId>) {
-        debug_assert!(self.delegate.is_some() || self.followers.is_empty(), "followers need a delegate to wake them");
-
-        if self.followers.get(&order) == Some(&call) {
-            self.followers.remove(&order);
-        }
-        if self.delegate != Some(call) {
-            return;
-        }
-
-        if has_lock {
-            self.delegate = None;
-            // The engine takes calls from the end of `runnable`.
-            runnable.extend(core::mem::take(&mut self.followers).into_values().rev());
-        } else {
-            self.delegate = self.followers.pop_first().map(|(_, follower)| follower);
-            runnable.extend(self.delegate);
-        }
-    }
-
-    /// Adds the waiters to `runnable` that may have become eligible because the permit of `released` is free again.
-    fn collect_successors(&self, released: &QueueHandle, runnable: &mut Vec<SlotId>) {
-        if !released.mode.is_shared() && released.permit == 0 {
-            runnable.extend(self.eligible_shared(0));
-        }
-        runnable.extend(self.eligible_non_shared().iter().map(|(_, call)| call));
-    }
-
-    /// Whether the permit has been seen held since the call with this `handle` began, by a lock that is in its way.
-    fn has_seen_held(&self, permit: usize, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
-        let is_reader = handle.mode.is_shared();
-        let Permit { is_held, sightings, .. } = &self.permits[permit];
-        let has_local_readers = permit == 0 && !self.shared_holders.is_empty();
-
-        *is_held
-            || (has_local_readers && !is_reader)
-            || evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, is_reader))
-    }
-
-    fn free_permit(&mut self, holder: SlotId, handle: &QueueHandle) {
-        if handle.mode.is_shared() {
-            self.shared_holders.remove(&holder);
-            return;
-        }
-
-        let permit = &mut self.permits[handle.permit];
-        if permit.owner == Some(holder) {
-            permit.owner = None;
-            permit.is_held = false;
-        }
     }
 }
 
@@ -657,161 +422,5 @@ impl LocalQueues {
     pub(crate) fn rejoin(&mut self, call: SlotId, handle: &mut QueueHandle) {
         self.insert(call, handle, self.order(call).arrival());
         handle.left = KeyMask::NONE;
-    }
-}
-
-// Sightings, from which `acquire/verdict.rs` concludes that a key is busy.
-
-impl LocalQueues {
-    pub(crate) fn last_call(&self) -> CallNumber {
-        self.last_call
-    }
-
-    pub(crate) fn next_call_number(&mut self) -> CallNumber {
-        self.last_call = self.last_call.next();
-        self.last_call
-    }
-
-    /// The sightings of a permit of the call's key with this index.
-    pub(crate) fn sightings_mut(&mut self, handle: &QueueHandle, key: usize, permit: usize) -> &mut Sightings {
-        let id = handle.ids().nth(key).expect("a call has a queue for each of its keys");
-        &mut self.queues[id].permits[permit].sightings
-    }
-
-    /// Whether one of the call's keys has been seen held since the call began. For a semaphore, that takes every permit.
-    pub(crate) fn has_seen_held(&self, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
-        let permits = || 0..handle.mode.permit_count();
-        handle.ids().any(|id| permits().all(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
-    }
-
-    /// Like [`Self::has_seen_held`], but one permit is enough.
-    pub(crate) fn has_seen_permit_held(&self, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
-        let permits = || 0..handle.mode.permit_count();
-        handle.ids().any(|id| permits().any(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
-    }
-
-    /// The minority locks on all keys and permits of the call.
-    pub(crate) fn minority_locks(&self, handle: &QueueHandle) -> impl Iterator<Item = &MinorityLock> {
-        let permits = handle.ids().flat_map(|id| &self.queues[id].permits[..handle.mode.permit_count()]);
-        permits.flat_map(|permit| permit.sightings.minority_locks())
-    }
-}
-
-// Time slices.
-
-impl LocalQueues {
-    /// The combined time slice of all the call's keys.
-    pub(crate) fn time_slice(&self, handle: &QueueHandle) -> TimeSlice {
-        let slices = handle.ids().map(|id| self.queues[id].time_slice);
-        slices.reduce(TimeSlice::merge).unwrap_or_default()
-    }
-
-    /// The time slice for a key or one of its permits, if its queue is in use or still cached.
-    pub(crate) fn time_slice_mut(&mut self, key: &str) -> Option<&mut TimeSlice> {
-        let (base, _) = parse_permit_key(key);
-        self.id_by_key.get(base).map(|id| &mut self.queues[*id].time_slice)
-    }
-
-    /// See [`TimeSlice::begin_yielding`].
-    pub(crate) fn begin_yielding(&mut self, handle: &QueueHandle, now: Instant) {
-        for id in handle.ids() {
-            self.queues[id].time_slice.begin_yielding(now);
-        }
-    }
-
-    /// Whether the nodes have granted the key to this process after `since`. Always false for a semaphore.
-    pub(crate) fn acquired_since(&self, key: &str, since: Instant) -> bool {
-        let queue = self.id_by_key.get(key).map(|id| &self.queues[*id]);
-        queue.is_some_and(|queue| queue.permits.len() == 1 && queue.time_slice.granted_at.is_some_and(|at| at > since))
-    }
-}
-
-// Delegation among the shared waiters for a single key. While another process holds the key, one of them waits on
-// behalf of all. Otherwise each would enter the remote queue, poll it and be notified, and thousands of them would
-// overload the nodes and their own process.
-
-impl LocalQueues {
-    /// Makes the call a follower if another call is the delegate of its queue, and returns whether it did.
-    pub(crate) fn follow_delegate(&mut self, call: SlotId, handle: &QueueHandle) -> bool {
-        let order = self.order(call);
-        let Some(queue) = self.delegation_queue(handle) else { return false };
-
-        let has_other_delegate = queue.delegate.is_some_and(|delegate| delegate != call);
-        if has_other_delegate {
-            queue.followers.insert(order, call);
-        }
-        has_other_delegate
-    }
-
-    /// Makes a call that has to wait for another process the delegate, unless its queue has one already.
-    pub(crate) fn offer_delegate(&mut self, call: SlotId, handle: &QueueHandle) {
-        if let Some(queue) = self.delegation_queue(handle) {
-            queue.delegate.get_or_insert(call);
-        }
-    }
-
-    pub(crate) fn is_delegate(&self, call: SlotId, handle: &QueueHandle) -> bool {
-        handle.ids().any(|id| self.queues[id].delegate == Some(call))
-    }
-
-    /// The call's queue if it takes part in delegation, which only shared calls for a single key do.
-    fn delegation_queue(&mut self, handle: &QueueHandle) -> Option<&mut LocalQueue> {
-        match handle.ids {
-            QueueIds::One([id]) if handle.mode.is_shared() => Some(&mut self.queues[id]),
-            _ => None,
-        }
-    }
-}
-
-// The permits of a semaphore, which always has a single key.
-
-impl LocalQueues {
-    fn permits(&self, handle: &QueueHandle) -> &[Permit] {
-        handle.ids().next().map_or(&[], |id| &self.queues[id].permits)
-    }
-
-    /// Reserves a permit within the call's limit that no call of this process uses, and returns its index and key. The
-    /// `hint` is preferred. Otherwise `random` decides, so that different processes tend to choose different permits.
-    pub(crate) fn reserve_permit(
-        &mut self,
-        call: SlotId,
-        handle: &QueueHandle,
-        hint: Option<usize>,
-        random: u64,
-    ) -> Option<(usize, Keys)> {
-        debug_assert!(handle.mode.is_semaphore(), "only a semaphore has a choice of permits");
-        let queue = &mut self.queues[handle.ids().next()?];
-
-        let is_unused = |permit: &usize| queue.permits[*permit].owner.is_none();
-        let unused: Vec<usize> = (0..handle.mode.permit_count()).filter(is_unused).collect();
-        let random_choice = unused.get((random % unused.len().max(1) as u64) as usize).copied();
-        let chosen = hint.filter(|hint| unused.contains(hint)).or(random_choice)?;
-
-        queue.permits[chosen].owner = Some(call);
-        Some((chosen, Keys::One(queue.permits[chosen].key.clone())))
-    }
-
-    /// Cancels the call's reservation, if it has one, so that another call of this process can request the permit.
-    pub(crate) fn unreserve_permit(&mut self, call: SlotId, handle: &QueueHandle) {
-        for id in handle.ids() {
-            let permit = &mut self.queues[id].permits[handle.permit];
-            if permit.owner == Some(call) && !permit.is_held {
-                permit.owner = None;
-            }
-        }
-    }
-
-    /// Whether a call of this process holds the permit or has reserved it.
-    pub(crate) fn is_permit_used(&self, handle: &QueueHandle, permit: usize) -> bool {
-        self.permits(handle)[permit].owner.is_some()
-    }
-
-    /// The keys of all permits that the call may choose from, in the order of their indexes.
-    pub(crate) fn permit_keys(&self, handle: &QueueHandle) -> Keys {
-        let limit = handle.mode.permit_count();
-        match self.permits(handle) {
-            [only] => Keys::One(only.key.clone()),
-            permits => Keys::permits(permits.iter().take(limit).map(|permit| &*permit.key)),
-        }
     }
 }

@@ -1,0 +1,53 @@
+//! The [sightings](crate::queue::sightings) of a call's keys, from which `acquire/verdict.rs` concludes that one is busy.
+
+use super::permits::Permit;
+use super::{LocalQueue, LocalQueues, QueueHandle};
+use crate::queue::sightings::{CallNumber, Evidence, MinorityLock, Sightings};
+
+impl LocalQueue {
+    /// Whether the permit has been seen held since the call with this `handle` began, by a lock that is in its way.
+    fn has_seen_held(&self, permit: usize, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
+        let is_reader = handle.mode.is_shared();
+        let Permit { is_held, sightings, .. } = &self.permits[permit];
+        let has_local_readers = permit == 0 && !self.shared_holders.is_empty();
+
+        *is_held
+            || (has_local_readers && !is_reader)
+            || evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, is_reader))
+    }
+}
+
+impl LocalQueues {
+    pub(crate) fn last_call(&self) -> CallNumber {
+        self.last_call
+    }
+
+    pub(crate) fn next_call_number(&mut self) -> CallNumber {
+        self.last_call = self.last_call.next();
+        self.last_call
+    }
+
+    /// The sightings of a permit of the call's key with this index.
+    pub(crate) fn sightings_mut(&mut self, handle: &QueueHandle, key: usize, permit: usize) -> &mut Sightings {
+        let id = handle.ids().nth(key).expect("a call has a queue for each of its keys");
+        &mut self.queues[id].permits[permit].sightings
+    }
+
+    /// Whether one of the call's keys has been seen held since the call began. For a semaphore, that takes every permit.
+    pub(crate) fn has_seen_held(&self, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
+        let permits = || 0..handle.mode.permit_count();
+        handle.ids().any(|id| permits().all(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
+    }
+
+    /// Like [`Self::has_seen_held`], but one permit is enough.
+    pub(crate) fn has_seen_permit_held(&self, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
+        let permits = || 0..handle.mode.permit_count();
+        handle.ids().any(|id| permits().any(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
+    }
+
+    /// The minority locks on all keys and permits of the call.
+    pub(crate) fn minority_locks(&self, handle: &QueueHandle) -> impl Iterator<Item = &MinorityLock> {
+        let permits = handle.ids().flat_map(|id| &self.queues[id].permits[..handle.mode.permit_count()]);
+        permits.flat_map(|permit| permit.sightings.minority_locks())
+    }
+}
