@@ -47,7 +47,7 @@ interface Observable extends RedlockEvents {
 export class Emitter {
   readonly #isTraced: boolean
   readonly #observers = new EventEmitter().setMaxListeners(0)
-  readonly #followers: Emitter[] = []
+  readonly #forwardTargets: Emitter[] = []
   #instance: EventEmitter | undefined
 
   /** @param options.isTraced false for an instance that only serves another one, which publishes the messages for it */
@@ -70,8 +70,8 @@ export class Emitter {
   }
 
   /** Passes all events and warnings on to another emitter, as those of a Redlock go to the `FallbackLock` around it. */
-  addFollower(follower: Emitter): void {
-    this.#followers.push(follower)
+  forwardTo(target: Emitter): void {
+    this.#forwardTargets.push(target)
   }
 
   /** Removes all listeners and observers, except those of `failure`, because a closed instance still refuses calls. */
@@ -91,20 +91,20 @@ export class Emitter {
     for (const listener of this.#instance?.rawListeners(name) ?? []) {
       callListener(name, () => listener.call(this.#instance, payload))
     }
-    for (const follower of this.#followers) follower.emit(name, payload)
+    for (const target of this.#forwardTargets) target.emit(name, payload)
   }
 
   /** Whether the user hears of a lost lock, through the event or the diagnostics channel. */
   get isLossWatched(): boolean {
     if (channels.lost.hasSubscribers && this.subject !== undefined) return true
-    return Boolean(this.#instance?.listenerCount('lost')) || this.#followers.some((other) => other.isLossWatched)
+    return Boolean(this.#instance?.listenerCount('lost')) || this.#forwardTargets.some((other) => other.isLossWatched)
   }
 
   publishLoss(loss: RedlockEvents['lost']): void {
     if (channels.lost.hasSubscribers) publishLost(this.subject, loss)
   }
 
-  /** Followers do not get this report, because a failure belongs to the instance that was called. */
+  /** This report is not forwarded, because a failure belongs to the instance that was called. */
   reportFailure(error: Observable['failure']): void {
     this.#notifyObservers('failure', error)
   }
@@ -119,7 +119,7 @@ export class Emitter {
    * @param error its stack becomes the `detail` of a process warning
    */
   warn(code: string, message: string, error?: unknown): void {
-    const logs = [this, ...this.#followers].filter((emitter) => emitter.#observers.listenerCount('warning') > 0)
+    const logs = [this, ...this.#forwardTargets].filter((emitter) => emitter.#observers.listenerCount('warning') > 0)
 
     if (logs.length === 0) warn(code, message, error)
     for (const log of logs) log.#notifyObservers('warning', `${message} [QUORLOCK_${code}]`)

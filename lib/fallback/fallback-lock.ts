@@ -63,7 +63,7 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
     const provider = fallback === 'local' ? new LocalFallback(settings) : validateFallback(fallback, redlock.maxTtl)
 
     const emitter = new Emitter()
-    primaryEmitter.addFollower(emitter)
+    primaryEmitter.forwardTo(emitter)
     const source = new FallbackSource(redlock, provider, emitter)
 
     // A claim is of no use unless all processes see it, so it never falls back.

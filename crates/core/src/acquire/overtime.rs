@@ -39,7 +39,7 @@ pub(crate) struct GroupId {
     /// The key whose votes are split.
     pub(crate) key: Arc<str>,
     mode: LockMode,
-    /// The binary logarithm of the round timeout. A leader with a much shorter TTL would miss votes that its followers
+    /// The binary logarithm of the round timeout. A delegate with a much shorter TTL would miss votes that its followers
     /// could wait for, but calls with arbitrary TTLs must still form few groups.
     timeout_class: u32,
 }
@@ -266,7 +266,7 @@ impl Acquisition {
     }
 
     /// Makes a follower the first call of its group, which goes on at the `pace` of the previous one.
-    pub(crate) fn lead(&mut self, context: &mut CallContext<'_>, pace: Pace) -> NextAction {
+    pub(crate) fn become_delegate(&mut self, context: &mut CallContext<'_>, pace: Pace) -> NextAction {
         if let Some(progress) = &mut self.variations.overtime {
             progress.backoff = pace.backoff;
         }

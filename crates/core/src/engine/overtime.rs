@@ -1,12 +1,12 @@
 //! The groups of calls in overtime, which keep a stream of try-locks from jamming its key.
 //!
 //! While a process has a call whose votes were split, its other calls that would only try that key *follow* it, and send
-//! nothing. After each attempt of the group's first call, its *leader*, the followers end if they have a verdict by now.
+//! nothing. After each attempt of the group's first call, its *delegate*, the followers end if they have a verdict by now.
 //! So however many calls arrive, a process retries at the pace of one.
 //!
 //! The group lasts for as long as the attempts end in split votes. After any other result, the remaining followers make
 //! attempts of their own, because that result does not apply to them: they began after the holder was named, they can
-//! share the lock or take another permit, or their TTL may suit nodes that have failed the leader.
+//! share the lock or take another permit, or their TTL may suit nodes that have failed the delegate.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +18,7 @@ use crate::platform::Platform;
 use crate::prelude::*;
 use crate::slab::SlotId;
 
-/// The calls of each group: the leader, and then the followers in their order of arrival. A follower that is cancelled
+/// The calls of each group: the delegate, and then the followers in their order of arrival. A follower that is cancelled
 /// stays listed until it is looked at next.
 pub(super) type Groups = BTreeMap<GroupId, VecDeque<SlotId>>;
 
@@ -31,7 +31,7 @@ impl Engine {
         acquisition.group_to_follow(&self.context).filter(|id| self.groups.contains_key(id))
     }
 
-    /// Adds a call to a group. It leads that group if it is the first, and must then be backing off.
+    /// Adds a call to a group. It is the delegate of that group if it is the first, and must then be backing off.
     pub(super) fn join_group(&mut self, platform: &mut dyn Platform, call: SlotId, id: GroupId) {
         let calls = self.groups.entry(id.clone()).or_default();
         calls.push_back(call);
@@ -46,7 +46,7 @@ impl Engine {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         let next = acquisition.next_attempt(&mut self.context.for_call(call, platform), failure);
         let next_group = next.as_ref().and_then(Acquisition::group).cloned();
-        let led = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
+        let delegation = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
         if failure == AcquireFailure::Contended {
             self.share_verdict(platform, call);
         }
@@ -56,13 +56,13 @@ impl Engine {
             None => self.fail(call, failure),
         }
 
-        match led {
+        match delegation {
             Some((id, attempt, _)) if next_group.as_ref() == Some(&id) => {
                 return self.end_followers(&id, &attempt, true);
             }
             Some((id, attempt, pace)) if failure == AcquireFailure::Undecided => {
                 self.end_followers(&id, &attempt, true);
-                self.replace_leader(platform, &id, pace);
+                self.replace_delegate(platform, &id, pace);
             }
             Some((id, ..)) if failure == AcquireFailure::Unavailable => self.end_group(platform, &id),
             Some((id, attempt, _)) => {
@@ -88,33 +88,33 @@ impl Engine {
         self.end_group(platform, &id);
     }
 
-    /// Ends the backoff of the other groups for this call's key, if its result has given their leaders a verdict.
+    /// Ends the backoff of the other groups for this call's key, if its result has given their delegates a verdict.
     fn share_verdict(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         let Some(key) = acquisition.params.keys.single().filter(|_| !self.groups.is_empty()) else { return };
 
         let to_decided_group = |(id, calls): (&GroupId, &VecDeque<SlotId>)| {
-            let Some(SlotState::Acquiring(leader)) = self.slots.get(calls[0]) else { return None };
-            let is_decided = leader.is_backing_off() && !leader.lacks_holder(&self.context);
-            is_decided.then(|| (id.clone(), calls[0], leader.pace()))
+            let Some(SlotState::Acquiring(delegate)) = self.slots.get(calls[0]) else { return None };
+            let is_decided = delegate.is_backing_off() && !delegate.lacks_holder(&self.context);
+            is_decided.then(|| (id.clone(), calls[0], delegate.pace()))
         };
         let groups = self.groups.range(GroupId::first_for(key.clone())..).take_while(|(id, _)| id.key == *key);
         let decided_groups: Vec<_> = groups.filter_map(to_decided_group).collect();
 
         let attempt = acquisition.describe_attempt();
-        for (id, leader, pace) in decided_groups {
-            self.end_with_report(leader, &attempt, AcquireFailure::Contended);
+        for (id, delegate, pace) in decided_groups {
+            self.end_with_report(delegate, &attempt, AcquireFailure::Contended);
             self.end_followers(&id, &attempt, false);
-            self.replace_leader(platform, &id, pace);
+            self.replace_delegate(platform, &id, pace);
         }
     }
 
-    /// Hands the group on, if the call that has been cancelled was a leader.
+    /// Hands the group on, if the call that has been cancelled was a delegate.
     pub(super) fn on_overtime_cancelled(&mut self, platform: &mut dyn Platform, call: SlotId, cancelled: &Acquisition) {
         if let Some(id) = cancelled.group()
             && self.groups.get(id).and_then(VecDeque::front) == Some(&call)
         {
-            self.replace_leader(platform, id, cancelled.pace());
+            self.replace_delegate(platform, id, cancelled.pace());
         }
     }
 
@@ -127,13 +127,13 @@ impl Engine {
         self.timers.set(call.slot, timer);
     }
 
-    /// Ends the followers that have a verdict after the leader's `attempt`. If the votes are still split, it also ends
+    /// Ends the followers that have a verdict after the delegate's `attempt`. If the votes are still split, it also ends
     /// those that have no time left.
     fn end_followers(&mut self, id: &GroupId, attempt: &Attempt, is_split: bool) {
         let Some(mut calls) = self.groups.remove(id) else { return };
-        let leader = calls.front().copied();
+        let delegate = calls.front().copied();
 
-        calls.retain(|call| Some(*call) == leader || self.keep_following(*call, attempt, is_split));
+        calls.retain(|call| Some(*call) == delegate || self.keep_following(*call, attempt, is_split));
         self.groups.insert(id.clone(), calls);
     }
 
@@ -162,21 +162,23 @@ impl Engine {
         self.fail(call, if is_outage { AcquireFailure::Unavailable } else { failure });
     }
 
-    /// Removes the leader of a group whose votes are still split, and lets the first follower take over.
-    fn replace_leader(&mut self, platform: &mut dyn Platform, id: &GroupId, pace: Pace) {
+    /// Removes the delegate of a group whose votes are still split, and lets the first follower take over.
+    fn replace_delegate(&mut self, platform: &mut dyn Platform, id: &GroupId, pace: Pace) {
         let Some(calls) = self.groups.get_mut(id) else { return };
         calls.pop_front();
 
         while let Some(&call) = calls.front() {
             if matches!(self.slots.get(call), Some(SlotState::Acquiring(_))) {
-                return self.step_acquisition(platform, call, |acquisition, context| acquisition.lead(context, pace));
+                return self.step_acquisition(platform, call, |acquisition, context| {
+                    acquisition.become_delegate(context, pace)
+                });
             }
             calls.pop_front();
         }
         self.groups.remove(id);
     }
 
-    /// Ends a group whose leader's attempt was no split vote. The remaining followers make attempts of their own.
+    /// Ends a group whose delegate's attempt was no split vote. The remaining followers make attempts of their own.
     fn end_group(&mut self, platform: &mut dyn Platform, id: &GroupId) {
         for call in self.groups.remove(id).into_iter().flatten().skip(1) {
             self.step_acquisition(platform, call, |acquisition, context| {

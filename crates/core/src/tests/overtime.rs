@@ -26,7 +26,7 @@ const SECOND_PERMIT: &str = "k:quorlock:permit:1";
 
 impl Fixture {
     /// Starts a call whose votes are split on the key `k`, and runs until it is backing off.
-    fn start_leader(&mut self, params: AcquireParams) -> SlotIndex {
+    fn start_delegate(&mut self, params: AcquireParams) -> SlotIndex {
         self.set_holders("k", "ab.");
         let slot = self.acquire(params);
         self.settle();
@@ -308,13 +308,13 @@ mod semaphores {
     fn a_grant_refuses_only_the_followers_for_which_no_permit_is_left() {
         let mut fixture = Fixture::new(3);
         fixture.set_holders(SECOND_PERMIT, "cd.");
-        let leader = fixture.start_leader(try_permit());
+        let delegate = fixture.start_delegate(try_permit());
         let [second, third] = [(); 2].map(|()| fixture.acquire(try_permit()));
 
         fixture.free_key("k");
         fixture.free_key(SECOND_PERMIT);
         fixture.run_for(ms(100));
-        assert_eq!(fixture.outcomes([leader, second, third]), [GRANTED, GRANTED, CONTENDED].map(Some));
+        assert_eq!(fixture.outcomes([delegate, second, third]), [GRANTED, GRANTED, CONTENDED].map(Some));
     }
 }
 
@@ -403,7 +403,7 @@ mod waiters {
     #[test]
     fn a_single_attempt_goes_by_the_refusals() {
         let mut fixture = Fixture::new(3);
-        fixture.start_leader(try_acquire());
+        fixture.start_delegate(try_acquire());
         let slot = fixture.acquire(single_attempt("k", ms(5000)));
 
         assert_eq!(fixture.run_until_event(slot, ms(0)), CONTENDED);
@@ -417,7 +417,7 @@ mod groups {
     #[test]
     fn a_process_retries_at_the_pace_of_one_call_however_many_arrive() {
         let mut fixture = Fixture::new(3);
-        fixture.start_leader(try_acquire());
+        fixture.start_delegate(try_acquire());
 
         let mut round_count = 0;
         for _ in 0..3000 {
@@ -431,13 +431,13 @@ mod groups {
     #[test]
     fn a_grant_refuses_the_followers_and_each_call_is_counted_once() {
         let mut fixture = Fixture::new(3);
-        let leader = fixture.start_leader(try_acquire());
+        let delegate = fixture.start_delegate(try_acquire());
         let follower = fixture.acquire(try_with_lock());
         fixture.run_for(ms(100));
 
         fixture.free_key("k");
         fixture.run_for(ms(200));
-        assert_eq!(fixture.outcomes([leader, follower]), [GRANTED, CONTENDED].map(Some));
+        assert_eq!(fixture.outcomes([delegate, follower]), [GRANTED, CONTENDED].map(Some));
         assert!(fixture.take_failure(follower).holder.is_some());
 
         let counters = fixture.engine.counters(0);
@@ -447,7 +447,7 @@ mod groups {
     #[test]
     fn a_named_holder_refuses_only_the_followers_that_began_before_the_read() {
         let mut fixture = Fixture::new(3);
-        let leader = fixture.start_leader(try_acquire());
+        let delegate = fixture.start_delegate(try_acquire());
         let earlier = fixture.acquire(try_acquire());
         fixture.set_holders("k", "ccc");
         fixture.advance_to_attempt();
@@ -464,14 +464,14 @@ mod groups {
         replies.into_iter().for_each(|reply| fixture.step(reply));
 
         fixture.run_for(ms(1));
-        assert_eq!(fixture.outcomes([leader, earlier, later]), [CONTENDED, CONTENDED, GRANTED].map(Some));
+        assert_eq!(fixture.outcomes([delegate, earlier, later]), [CONTENDED, CONTENDED, GRANTED].map(Some));
     }
 
     #[test]
     fn readers_are_not_refused_because_another_reader_has_got_the_lock() {
         let reader = || AcquireParams { mode: LockMode::Shared, ..try_acquire() };
         let mut fixture = Fixture::new(3);
-        let slots = [fixture.start_leader(reader()), fixture.acquire(reader())];
+        let slots = [fixture.start_delegate(reader()), fixture.acquire(reader())];
 
         fixture.free_key("k");
         fixture.run_for(ms(100));
@@ -479,23 +479,23 @@ mod groups {
     }
 
     #[test]
-    fn a_follower_is_not_refused_because_of_another_key_of_its_leader() {
+    fn a_follower_is_not_refused_because_of_another_key_of_its_delegate() {
         let mut fixture = Fixture::new(3);
-        let leader = fixture.start_leader(AcquireParams { keys: multi_key(&["j", "k"]).keys, ..try_acquire() });
+        let delegate = fixture.start_delegate(AcquireParams { keys: multi_key(&["j", "k"]).keys, ..try_acquire() });
         let follower = fixture.acquire(try_acquire());
         assert!(!fixture.engine.has_requests(0));
 
         fixture.free_key("k");
         fixture.set_holders("j", "ccc");
         fixture.run_for(ms(100));
-        assert_eq!(fixture.outcomes([leader, follower]), [CONTENDED, GRANTED].map(Some));
+        assert_eq!(fixture.outcomes([delegate, follower]), [CONTENDED, GRANTED].map(Some));
     }
 
     #[test]
-    fn a_call_follows_only_a_leader_that_waits_about_as_long_for_the_votes() {
+    fn a_call_follows_only_a_delegate_that_waits_about_as_long_for_the_votes() {
         for (ttl_ms, follows) in [(700, true), (900, true), (5000, false)] {
             let mut fixture = Fixture::new(3);
-            fixture.start_leader(AcquireParams { ttl: ms(800), ..try_acquire() });
+            fixture.start_delegate(AcquireParams { ttl: ms(800), ..try_acquire() });
 
             fixture.acquire(AcquireParams { ttl: ms(ttl_ms), ..try_acquire() });
             assert_eq!(fixture.engine.has_requests(0), !follows, "{ttl_ms}");
@@ -505,7 +505,7 @@ mod groups {
     #[test]
     fn the_error_of_a_follower_counts_the_attempts_that_it_has_shared() {
         let mut fixture = Fixture::new(3);
-        fixture.start_leader(try_acquire());
+        fixture.start_delegate(try_acquire());
         let follower = fixture.acquire(try_acquire());
 
         let round_count = fixture.count_rounds(1001);
@@ -513,13 +513,13 @@ mod groups {
     }
 
     #[test]
-    fn a_follower_takes_over_from_a_leader_that_is_cancelled() {
+    fn a_follower_takes_over_from_a_delegate_that_is_cancelled() {
         let mut fixture = Fixture::new(3);
-        let leader = fixture.start_leader(try_acquire());
+        let delegate = fixture.start_delegate(try_acquire());
         let [second, third] = [(); 2].map(|()| fixture.acquire(try_acquire()));
 
         fixture.step(EngineInput::Cancel { slot: second });
-        fixture.step(EngineInput::Cancel { slot: leader });
+        fixture.step(EngineInput::Cancel { slot: delegate });
         fixture.free_key("k");
         assert_eq!(fixture.run_until_event(third, ms(10)), GRANTED);
 
@@ -529,14 +529,14 @@ mod groups {
     }
 
     #[test]
-    fn in_an_outage_a_follower_does_not_wait_for_a_leader_that_sits_it_out() {
+    fn in_an_outage_a_follower_does_not_wait_for_a_delegate_that_sits_it_out() {
         let mut fixture = Fixture::new(3);
-        let leader = fixture.start_leader(try_with_lock());
+        let delegate = fixture.start_delegate(try_with_lock());
         let follower = fixture.acquire(try_acquire());
 
         (0..2).for_each(|node| fixture.report_down(node));
         fixture.run_for(ms(10));
-        assert_eq!(fixture.outcomes([leader, follower]), [None, Some(UNAVAILABLE)]);
+        assert_eq!(fixture.outcomes([delegate, follower]), [None, Some(UNAVAILABLE)]);
         assert_eq!(fixture.take_failure(follower).rounds, 1);
     }
 }
