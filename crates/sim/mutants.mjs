@@ -273,7 +273,7 @@ export const mutants = {
   ],
   WideTokensOnQuorum: [
     'In a wide round, it is enough that a quorum records the fencing tokens.',
-    ['acquire/mod.rs', 'self.round.tally().min_grant_count()', 'context.quorum()'],
+    ['acquire/mod.rs', 'self.bid.round.tally().min_grant_count()', 'context.quorum()'],
   ],
   LastCopyOutvoted: [
     'A wide round can win although a server refuses it.',
@@ -773,8 +773,8 @@ export const mutants = {
     'A wide round takes a young server for down, and does not wait for its vote.',
     [
       'acquire/mod.rs',
-      'self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some())',
-      'self.round.tally().unanimous_result(result, |node| context.nodes().error_in_normal_round(node, context.now()).is_some())',
+      'self.bid.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some())',
+      'self.bid.round.tally().unanimous_result(result, |node| context.nodes().error_in_normal_round(node, context.now()).is_some())',
     ],
   ],
   YoungVoteInNormalRound: [
@@ -827,7 +827,7 @@ export const mutants = {
   ],
   ReceiverStopsAtRefusal: [
     'A receiver takes any refusal in a failed round as proof that the ticket is gone.',
-    ['acquire/verdict.rs', 'self.round.is_ticket_gone()', 'self.round.is_ticket_gone() || tally.has_refusal()'],
+    ['acquire/verdict.rs', 'self.bid.round.is_ticket_gone()', 'self.bid.round.is_ticket_gone() || tally.has_refusal()'],
   ],
 }
 

@@ -53,17 +53,17 @@ impl Acquisition {
 
     /// Lets other calls know if the round that has just failed in this `outage` has timed out.
     pub(super) fn share_timeout(&self, context: &mut EngineContext, outage: Outage) {
-        if !self.round.is_timed_out(context.now()) {
+        if !self.bid.round.is_timed_out(context.now()) {
             return;
         }
 
         let timeout = context.config().round_timeout(self.params.ttl);
         let is_late = |vote: &TallyEntry| vote.error.as_ref().is_some_and(|error| error.kind == NodeErrorKind::Timeout);
-        let late_nodes = self.round.tally().nodes(is_late);
+        let late_nodes = self.bid.round.tally().nodes(is_late);
         context.connectivity.recent_timeout.record(TimedOutRound {
             timeout,
             late_nodes,
-            rule: self.round.rule(),
+            rule: self.bid.round.rule(),
             outage,
         });
     }
@@ -75,7 +75,7 @@ impl Acquisition {
         let TimedOutRound { late_nodes, rule, outage, .. } =
             context.connectivity.recent_timeout.find(timeout, context.now())?;
 
-        let mut tally = context.tally_of_errors(&self.keys, rule == RoundRule::Normal);
+        let mut tally = context.tally_of_errors(&self.bid.keys, rule == RoundRule::Normal);
         for node in late_nodes.iter() {
             tally.record(node, KeyMask::NONE, KeyMask::NONE, Some(NodeError::timeout()));
         }

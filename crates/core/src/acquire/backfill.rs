@@ -58,29 +58,29 @@ impl Backfill {
 impl Acquisition {
     /// Whether the call has several keys, and is waiting rather than trying to get them.
     pub(crate) fn may_backfill(&self) -> bool {
-        self.variations.backfill.is_some() && matches!(self.phase, Phase::QueuedLocally | Phase::Sleeping(_))
+        self.bid.backfill.is_some() && matches!(self.phase, Phase::QueuedLocally | Phase::Sleeping(_))
     }
 
     /// The keys in whose remote queues the call waits.
     pub(super) fn awaited_keys(&self) -> KeyMask {
-        let awaited_key = self.variations.backfill.as_ref().and_then(|backfill| backfill.awaited_key);
+        let awaited_key = self.bid.backfill.as_ref().and_then(|backfill| backfill.awaited_key);
         awaited_key.map_or(self.params.keys.mask(), KeyMask::only)
     }
 
     /// Whether a round that is lost has to go on, because the remaining votes decide which keys the call can keep.
     /// Without a spare node, the first refusal comes before any key has a quorum.
     pub(super) fn awaits_votes_on_earlier_keys(&self, quorum: usize) -> bool {
-        let tally = self.round.tally();
+        let tally = self.bid.round.tally();
         let is_undecided = |key| tally.result_for(key, quorum) == VoteResult::Pending;
 
-        self.variations.backfill.is_some()
-            && self.round.was_sent()
+        self.bid.backfill.is_some()
+            && self.bid.round.was_sent()
             && (0..self.choose_awaited_key(quorum).unwrap_or(0)).any(is_undecided)
     }
 
     /// A key whose queue the call has left must not begin a new priority period while another key still blocks it.
     fn choose_awaited_key(&self, quorum: usize) -> Option<usize> {
-        let blocking = self.round.tally().blocking_keys(quorum);
+        let blocking = self.bid.round.tally().blocking_keys(quorum);
         (blocking - self.queues.left).iter().chain(blocking.iter()).next()
     }
 
@@ -88,12 +88,12 @@ impl Acquisition {
     /// to be released.
     pub(super) fn keep_earlier_keys(&mut self, context: &mut CallContext<'_>, lock: &mut ReplicatedLock) {
         let awaited_key = self.choose_awaited_key(context.quorum());
-        let Some(backfill) = &mut self.variations.backfill else { return };
+        let Some(backfill) = &mut self.bid.backfill else { return };
         let previous_key = core::mem::replace(&mut backfill.awaited_key, awaited_key);
 
         // A key that a node has refused may go to a rival after all, whom the kept copies would stop from replicating
         // its lock.
-        let tally = self.round.tally();
+        let tally = self.bid.round.tally();
         let is_won = |key: &usize| {
             tally.result_for(*key, context.quorum()) == VoteResult::Granted && !tally.refused_keys().contains(*key)
         };
@@ -110,7 +110,7 @@ impl Acquisition {
     /// Gives the kept keys back if the call turns out to have no claim to one of them: because a vote that arrives
     /// after the round refuses it, or because another call of this process comes first.
     pub(super) fn on_keys_blocked(&mut self, context: &mut EngineContext, blocked: KeyMask) {
-        let kept = self.variations.backfill.as_ref().and_then(|backfill| backfill.kept.as_ref());
+        let kept = self.bid.backfill.as_ref().and_then(|backfill| backfill.kept.as_ref());
         if kept.is_some_and(|lock| blocked.iter().any(|key| key < lock.keys.len())) {
             self.give_back_keys(context);
         }
@@ -131,7 +131,7 @@ impl Acquisition {
     }
 
     fn take_kept_keys(&mut self) -> Option<ReplicatedLock> {
-        self.variations.backfill.as_mut()?.kept.take().map(|lock| *lock)
+        self.bid.backfill.as_mut()?.kept.take().map(|lock| *lock)
     }
 
     /// Lets others pass if the call's priority period is over, or begins the next. The waiters that may then be
@@ -144,7 +144,7 @@ impl Acquisition {
     ) -> Option<Instant> {
         let now = context.now();
         let is_asleep = self.is_asleep();
-        let Some(backfill) = &mut self.variations.backfill else { return self.timer() };
+        let Some(backfill) = &mut self.bid.backfill else { return self.timer() };
 
         if now >= backfill.period_end {
             let awaited = backfill.awaited_key.filter(|_| is_asleep).map_or(KeyMask::NONE, KeyMask::only);

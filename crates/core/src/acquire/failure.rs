@@ -36,7 +36,7 @@ impl Acquisition {
     ) -> NextAction {
         self.rounds = self.rounds.max(1);
         self.local_blocker = blocker;
-        self.last_failed_round = earlier_round;
+        self.bid.last_failed_round = earlier_round;
         self.fail(context)
     }
 
@@ -67,13 +67,13 @@ impl Acquisition {
 
     /// When the round in flight began, unless this node has voted in it.
     fn awaits_vote_since(&self, node: usize) -> Option<Instant> {
-        let is_awaited = matches!(self.phase, Phase::Voting) && !self.round.tally().votes()[node].replied;
-        is_awaited.then(|| self.round.sent_at())
+        let is_awaited = matches!(self.phase, Phase::Voting) && !self.bid.round.tally().votes()[node].replied;
+        is_awaited.then(|| self.bid.round.sent_at())
     }
 
     /// Fails the call, but first waits for outstanding replies about the holders, so that the error can name them.
     pub(super) fn fail_after_reading_holders(&mut self, context: &EngineContext) -> NextAction {
-        let deadline = self.round.sent_at() + context.config().round_timeout(self.params.ttl);
+        let deadline = self.bid.round.sent_at() + context.config().round_timeout(self.params.ttl);
         if context.now() >= deadline || self.knows_holders(context) {
             return self.fail(context);
         }
@@ -92,7 +92,7 @@ impl Acquisition {
         if self.local_blocker.as_ref().is_some_and(LocalBlocker::proves_holder) {
             return AcquireFailure::Contended;
         }
-        if self.has_ticket() && self.round.is_ticket_gone() {
+        if self.has_ticket() && self.bid.round.is_ticket_gone() {
             return AcquireFailure::Contended;
         }
         if self.has_ticket() && self.failed_round().is_none() {
@@ -101,7 +101,7 @@ impl Acquisition {
 
         let tally = self.tally_to_report(context);
         // A call with a ticket can fail without a refusal or a delay, if too many of its votes are for a free key.
-        let is_ticket_in_doubt = self.has_ticket() && self.needs_all_nodes;
+        let is_ticket_in_doubt = self.has_ticket() && self.bid.needs_all_nodes;
         let was_behind_rival = match self.local_blocker {
             Some(LocalBlocker::FailingWaiter) => false,
             Some(_) => true,
@@ -122,7 +122,7 @@ impl Acquisition {
     }
 
     pub(super) fn is_blocked_by_non_lock(&self, context: &EngineContext, tally: &Tally) -> bool {
-        tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(context.config()), self.needs_all_nodes)
+        tally.is_blocked_by_non_lock(self.failed_rule().votes_needed(context.config()), self.bid.needs_all_nodes)
     }
 
     pub(super) fn failed_rule(&self) -> RoundRule {
@@ -135,7 +135,7 @@ impl Acquisition {
             Some(tally) => Cow::Borrowed(tally),
             // If young servers could have voted for a call with a ticket, it would have begun a round. So its error
             // lists them among the nodes that cannot vote.
-            None => Cow::Owned(context.tally_of_errors(&self.keys, self.has_ticket())),
+            None => Cow::Owned(context.tally_of_errors(&self.bid.keys, self.has_ticket())),
         }
     }
 

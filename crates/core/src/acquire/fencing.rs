@@ -143,13 +143,13 @@ impl Acquisition {
     /// A quorum has granted the lock, but fewer than `token_quorum` nodes have recorded its fencing tokens. Replies to
     /// different proposals never count together.
     pub(super) fn negotiate_tokens(&mut self, context: &mut CallContext<'_>, token_quorum: usize) -> NextAction {
-        match self.variations.tokens.decide(&self.round, token_quorum) {
+        match self.bid.tokens.decide(&self.bid.round, token_quorum) {
             TokenDecision::Wait => NextAction::Wait(self.timer()),
             TokenDecision::FailRound => self.fail_round(context),
             TokenDecision::Propose(tokens) => {
                 let shared = self.params.mode.is_shared();
                 let meta = RequestMeta { shared, tokens: Some(tokens), ..RequestMeta::default() };
-                self.round.resend_with_tokens(&mut context.common.redlock, meta);
+                self.bid.round.resend_with_tokens(&mut context.common.redlock, meta);
                 self.decide(context)
             }
         }

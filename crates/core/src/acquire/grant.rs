@@ -34,7 +34,7 @@ impl Acceptance {
 impl Acquisition {
     /// The call has got the lock in the slot `lock`, through its own round or a handover.
     pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotId, lock: SlotId) {
-        debug_assert!(self.round.lock().is_none(), "a call that has its lock has no round in flight");
+        debug_assert!(self.bid.round.lock().is_none(), "a call that has its lock has no round in flight");
 
         self.phase = Phase::Granted { lock };
         self.queues.left = KeyMask::NONE;
@@ -45,17 +45,17 @@ impl Acquisition {
 
     /// Passes the call's entry in the remote queue on to its lock.
     pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<(usize, WaiterId)> {
-        self.remote.transfer_waiter_id(context, call, &self.params)
+        self.bid.remote.transfer_waiter_id(context, call, &self.params)
     }
 
     /// Removes the call from the remote queues.
     pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotId) {
-        self.remote.dequeue(context, call, &self.params, &self.queues, &self.round);
+        self.bid.remote.dequeue(context, call, &self.params, &self.queues, &self.bid.round);
     }
 
     /// Releases the intent lock, because the call has the keys or waits no longer.
     pub(crate) fn release_intent(&mut self, context: &mut EngineContext) {
-        self.variations.intent_lock.release(context);
+        self.bid.intent_lock.release(context);
     }
 
     /// How long JavaScript has to accept a grant. An event loop that has missed a grant will probably be as slow again,
@@ -92,7 +92,7 @@ impl Acquisition {
 
         // After a handover, the call may not have run a round of its own.
         self.rounds = self.rounds.max(1);
-        self.round.set_failed_tally(tally);
+        self.bid.round.set_failed_tally(tally);
         self.phase = Phase::Voting;
         self.fail_round(context)
     }

@@ -35,24 +35,24 @@ impl Acquisition {
     /// Reads the holders along with the round that has just begun, if the call is past its wait without a verdict. A
     /// semaphore does not, because it has to read all its permits.
     pub(super) fn read_holders_with_round(&mut self, context: &mut CallContext<'_>) {
-        self.holder_read = None;
+        self.bid.holder_read = None;
 
         let is_past_wait = self.is_in_overtime() || is_due(self.deadlines.wait_end(), context.now());
-        let may_read = self.round.was_sent() && !self.params.mode.is_semaphore();
+        let may_read = self.bid.round.was_sent() && !self.params.mode.is_semaphore();
         if !is_past_wait || !may_read || !self.lacks_holder(context.common) {
             return;
         }
 
-        self.holder_read = Some(HolderRead::new(context.common, true));
+        self.bid.holder_read = Some(HolderRead::new(context.common, true));
         for node in 0..context.nodes().len() {
             if context.nodes().is_reachable(node) {
-                self.read_holders_on(context, node, &self.keys);
+                self.read_holders_on(context, node, &self.bid.keys);
             }
         }
     }
 
     pub(super) fn has_read_with_round(&self) -> bool {
-        self.holder_read.is_some_and(|read| read.is_with_round)
+        self.bid.holder_read.is_some_and(|read| read.is_with_round)
     }
 
     /// After a failed round, reads from the nodes who holds the keys.
@@ -60,11 +60,12 @@ impl Acquisition {
         if self.has_read_with_round() {
             return;
         }
-        self.holder_read = Some(HolderRead::new(context.common, false));
+        self.bid.holder_read = Some(HolderRead::new(context.common, false));
 
         let should_scan = self.begin_permit_scan(context.common);
-        let keys = if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.keys.clone() };
-        for (node, vote) in self.round.tally().votes().iter().enumerate() {
+        let keys =
+            if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.bid.keys.clone() };
+        for (node, vote) in self.bid.round.tally().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
             if should_read || self.is_witness(context.common, node) {
@@ -75,9 +76,9 @@ impl Acquisition {
 
     /// Reads the holders on a node whose refusal has arrived after the round, unless it has been asked already.
     pub(super) fn read_late_holders(&self, context: &mut CallContext<'_>, node: usize) {
-        let has_asked_all = self.has_read_with_round() || self.variations.permits.is_scanning();
+        let has_asked_all = self.has_read_with_round() || self.bid.permits.is_scanning();
         if !has_asked_all && !self.is_witness(context.common, node) {
-            self.read_holders_on(context, node, &self.keys);
+            self.read_holders_on(context, node, &self.bid.keys);
         }
     }
 
@@ -95,7 +96,7 @@ impl Acquisition {
         states: Vec<KeyState>,
     ) -> NextAction {
         if round == self.rounds && matches!(self.phase, Phase::Voting) {
-            self.round.record_holders(node, context.now(), states);
+            self.bid.round.record_holders(node, context.now(), states);
             return NextAction::Wait(self.timer());
         }
         if round != self.rounds || !self.is_between_rounds() {
@@ -105,11 +106,11 @@ impl Acquisition {
         if let Some(wait_end) = self.deadlines.wait_end()
             && self.params.mode.is_exclusive()
         {
-            self.variations.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
+            self.bid.intent_lock.acquire_if_shared(context, node, &states, &self.params.keys, wait_end);
         }
 
-        let states = self.variations.permits.record_scan(node, states, self.queues.permit);
-        let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else {
+        let states = self.bid.permits.record_scan(node, states, self.queues.permit);
+        let Some(FailedRound { tally, .. }) = &mut self.bid.last_failed_round else {
             return NextAction::Wait(self.timer());
         };
         tally.record_holders(node, context.now(), states);
@@ -150,7 +151,7 @@ impl Acquisition {
             false
         } else if !self.params.mode.is_semaphore() {
             tally.has_all_holder_reports()
-        } else if self.is_blocking() || self.variations.permits.are_all_taken(context, &self.queues) {
+        } else if self.is_blocking() || self.bid.permits.are_all_taken(context, &self.queues) {
             tally.has_quorum_of_holder_reports(context.quorum())
         } else {
             self.has_all_scan_replies()
@@ -169,7 +170,7 @@ impl Acquisition {
     /// Whether the call asks this node for the holder even without a refusal. The node may be slow or quarantined, and
     /// still complete the quorum that names the holder.
     fn is_witness(&self, context: &EngineContext, node: usize) -> bool {
-        let tally = self.round.tally();
+        let tally = self.bid.round.tally();
         let may_know_holder = tally.has_refusal() && tally.votes()[node].granted.is_empty();
         self.needs_holder() && !self.is_blocking() && may_know_holder && context.nodes().is_reachable(node)
     }

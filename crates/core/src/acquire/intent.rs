@@ -107,16 +107,16 @@ impl Acquisition {
     /// It also counts the turn, so call it once for each round. That must be before
     /// `RemoteWait::on_round_begun`, which discards the offers.
     pub(super) fn choose_bypassed_keys(&mut self) -> KeyMask {
-        let all_keys = self.keys.mask();
-        if !self.params.mode.is_shared() || !self.remote.was_notified() {
+        let all_keys = self.bid.keys.mask();
+        if !self.params.mode.is_shared() || !self.bid.remote.was_notified() {
             return KeyMask::NONE;
         }
-        if self.keys.single().is_some() {
+        if self.bid.keys.single().is_some() {
             return all_keys;
         }
 
-        let bypass = &mut self.variations.intent_bypass;
-        for key in all_keys.iter().filter(|key| self.remote.has_offer_for(*key)) {
+        let bypass = &mut self.bid.intent_bypass;
+        for key in all_keys.iter().filter(|key| self.bid.remote.has_offer_for(*key)) {
             bypass.passable_keys.insert(key);
         }
         if self.rounds > 0 {
@@ -132,9 +132,9 @@ impl Acquisition {
             return;
         }
 
-        let tally = self.round.tally();
-        for key in self.keys.mask().iter().filter(|key| tally.result_for(*key, quorum) == VoteResult::Granted) {
-            self.variations.intent_bypass.passable_keys.insert(key);
+        let tally = self.bid.round.tally();
+        for key in self.bid.keys.mask().iter().filter(|key| tally.result_for(*key, quorum) == VoteResult::Granted) {
+            self.bid.intent_bypass.passable_keys.insert(key);
         }
     }
 }

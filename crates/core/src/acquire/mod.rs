@@ -47,6 +47,7 @@
 
 mod admission_wait;
 mod backfill;
+mod bid;
 mod deadlines;
 pub(crate) mod failure;
 mod fencing;
@@ -64,23 +65,17 @@ mod waiting;
 
 use core::time::Duration;
 
-use self::backfill::Backfill;
+use self::bid::Bid;
 use self::deadlines::Deadlines;
 use self::fencing::TokenNegotiation;
 use self::grant::Acceptance;
-use self::holders::HolderRead;
-use self::intent::{IntentBypass, IntentLock};
 use self::overtime::OvertimeProgress;
-use self::permit::PermitSearch;
-use self::remote_wait::RemoteWait;
-use self::split_vote::SplitWait;
 use self::waiting::Retries;
 use crate::api::{AcquireFailure, AcquireParams, LocalBlocker};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 use crate::fencing::TokenRange;
 use crate::id::ClientId;
-use crate::keys::Keys;
 use crate::nodes::outage::Outage;
 use crate::nodes::round_rule::RoundRule;
 use crate::protocol::{Reply, RequestKind, RequestMeta};
@@ -166,7 +161,7 @@ enum Phase {
 /// number, and their replies are ignored once another round has begun.
 ///
 /// The rounds are in this file, the time between them is in [`waiting`], and the two ways to end are in [`grant`] and
-/// [`failure`]. The [`Variations`] have files of their own too, whose methods do nothing for other calls.
+/// [`failure`]. The [variations](self#variations) have files of their own too, whose methods do nothing for other calls.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Acquisition {
     pub(crate) params: AcquireParams,
@@ -174,45 +169,21 @@ pub(crate) struct Acquisition {
     pub(crate) queues: QueueHandle,
     phase: Phase,
     deadlines: Deadlines,
+    pub(crate) bid: Bid,
 
-    /// The keys that the round requests. For a semaphore, this is the key of the chosen permit.
-    pub(crate) keys: Keys,
-    /// The current round, or the last one.
-    pub(crate) round: Round,
     /// The number of rounds begun.
     pub(crate) rounds: u32,
-    /// The round is a wide one, or a membership conflict was seen during it, so one refusal defeats it. This stays set
-    /// even if a node fails meanwhile, because that node's vote may still count.
-    needs_all_nodes: bool,
-    /// The last failed round, which may have been inherited from an earlier waiter in the local queue.
-    last_failed_round: Option<FailedRound>,
     /// The other call of this process behind which this one has given up.
     local_blocker: Option<LocalBlocker>,
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
     /// A queue has kept the call from a key that is in demand, which is a plain waiter's [`verdict`].
     pub(crate) is_behind_others: bool,
-    /// `None` until the holders are read for the current round, or the last one.
-    holder_read: Option<HolderRead>,
 
-    remote: RemoteWait,
     retries: Retries,
-    split_wait: SplitWait,
     acceptance: Acceptance,
-    variations: Variations,
-}
-
-/// The state that only the [variations](self#variations) need. `withLock` on a plain mutex can do without it.
-#[derive(Clone, Debug, Default, Hash)]
-struct Variations {
-    permits: PermitSearch,
-    tokens: TokenNegotiation,
-    intent_lock: IntentLock,
-    intent_bypass: IntentBypass,
     /// The call is a shared waiter that has been waiting behind the delegate of its local queue.
     is_follower: bool,
-    /// `None` unless the call may wait for several keys.
-    backfill: Option<Backfill>,
     /// `None` until the call goes into overtime.
     overtime: Option<OvertimeProgress>,
 }
@@ -229,20 +200,15 @@ impl Acquisition {
             queues: context.local_queues.add_ref(&params),
             phase: Phase::QueuedLocally,
             deadlines: Deadlines::new(context.now(), params.retry.wait, context.config().connect_timeout),
-            keys: params.keys.clone(),
-            round: Round::default(),
+            bid: Bid::new(&params, client, context.now()),
             rounds: 0,
-            needs_all_nodes: false,
-            last_failed_round: None,
             local_blocker: None,
             contended: false,
             is_behind_others: false,
-            holder_read: None,
-            remote: RemoteWait::new(client, context.now()),
             retries: Retries::default(),
-            split_wait: SplitWait::default(),
             acceptance: Acceptance::new(&params, context.config()),
-            variations: Variations { backfill: Backfill::new(&params, context.now()), ..Variations::default() },
+            is_follower: false,
+            overtime: None,
             params,
         }
     }
@@ -258,7 +224,7 @@ impl Acquisition {
     }
 
     pub(crate) fn is_queued_remotely(&self) -> bool {
-        self.remote.is_queued()
+        self.bid.remote.is_queued()
     }
 
     pub(crate) fn is_awaiting_connection(&self) -> bool {
@@ -291,7 +257,7 @@ impl Acquisition {
 
     /// The slot of the lock that the round in flight requests.
     pub(crate) fn requested_lock(&self) -> Option<SlotId> {
-        self.round.lock().map(|lock| lock.slot)
+        self.bid.round.lock().map(|lock| lock.slot)
     }
 
     /// The slot of the lock that waits for JavaScript to accept it.
@@ -301,11 +267,11 @@ impl Acquisition {
 
     /// The last failed round, of this call or of an earlier waiter in its local queue.
     pub(crate) fn failed_round(&self) -> Option<&FailedRound> {
-        self.last_failed_round.as_ref()
+        self.bid.last_failed_round.as_ref()
     }
 
     fn failed_tally(&self) -> Option<&Tally> {
-        self.last_failed_round.as_ref().map(|round| &round.tally)
+        self.bid.last_failed_round.as_ref().map(|round| &round.tally)
     }
 
     /// Starts a call that no other call of this process is ahead of. It heads for its first round, unless others should
@@ -315,7 +281,7 @@ impl Acquisition {
 
         self.on_head_of_local_queue(context.common);
         if is_due(self.effective_deadline(), context.now()) {
-            return if self.last_failed_round.is_some() { self.fail(context.common) } else { NextAction::GiveUp };
+            return if self.bid.last_failed_round.is_some() { self.fail(context.common) } else { NextAction::GiveUp };
         }
 
         self.start_shared(context)
@@ -326,12 +292,12 @@ impl Acquisition {
     /// From now on, the call waits on behalf of its process.
     fn on_head_of_local_queue(&mut self, context: &EngineContext) {
         self.discount_reclaim_period(context);
-        if !self.acceptance.has_missed_grant && !self.variations.is_follower {
-            self.remote.begin_waiting(context.now());
+        if !self.acceptance.has_missed_grant && !self.is_follower {
+            self.bid.remote.begin_waiting(context.now());
         }
         if self.params.mode.is_exclusive() && self.is_blocking() {
             // If the call gives up before its first round, it reports what an earlier waiter has found.
-            self.last_failed_round = context.local_queues.failed_round(&self.queues, context.now()).cloned();
+            self.bid.last_failed_round = context.local_queues.failed_round(&self.queues, context.now()).cloned();
         }
     }
 
@@ -435,14 +401,14 @@ impl Acquisition {
 
         match self.phase {
             Phase::AwaitingConnection { .. } => self.proceed_if_connected(context),
-            Phase::Voting if self.split_wait.is_cut_due(context.now()) => self.fail_round(context),
+            Phase::Voting if self.bid.split_wait.is_cut_due(context.now()) => self.fail_round(context),
             Phase::Voting => {
-                self.round.time_out();
+                self.bid.round.time_out();
                 self.decide(context)
             }
 
             // A delegate that has to poll may not have tried since the key became free, so its follower tries itself.
-            Phase::QueuedLocally if self.variations.is_follower && !self.may_be_notified(context.common) => {
+            Phase::QueuedLocally if self.is_follower && !self.may_be_notified(context.common) => {
                 self.try_final_round(context)
             }
             Phase::QueuedLocally => NextAction::GiveUp,
@@ -462,7 +428,7 @@ impl Acquisition {
             Phase::AwaitingAdmission { outage_check_at } => earliest([self.deadlines.overall(), Some(outage_check_at)]),
             Phase::AwaitingConnection { deadline } | Phase::ReadingHolders { deadline, .. } => Some(deadline),
             Phase::BackingOff { until } => Some(until),
-            Phase::Voting => earliest([Some(self.round.timer()), self.split_wait.cut_at()]),
+            Phase::Voting => earliest([Some(self.bid.round.timer()), self.bid.split_wait.cut_at()]),
             Phase::Sleeping(_) => self.sleep_timers().next_at(),
             Phase::Following | Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
@@ -484,7 +450,7 @@ impl Acquisition {
     /// Requests the keys from all nodes, now that the call has been admitted.
     pub(crate) fn begin_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         debug_assert!(self.is_awaiting_admission(), "a round begins only after a request for admission");
-        debug_assert!(self.round.lock().is_none(), "the previous round must be over");
+        debug_assert!(self.bid.round.lock().is_none(), "the previous round must be over");
 
         if let Some(next) = self.follow_delegate(context) {
             return next;
@@ -497,20 +463,20 @@ impl Acquisition {
 
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let bypassed_keys = self.choose_bypassed_keys();
-        self.remote.on_round_begun();
+        self.bid.remote.on_round_begun();
         let meta =
             RequestMeta { shared: self.params.mode.is_shared(), tokens, bypassed_keys, ..RequestMeta::default() };
         let key_ttl = self.key_ttl(context.common);
-        let mut lock = context.new_lock(self.keys.clone(), meta, key_ttl);
+        let mut lock = context.new_lock(self.bid.keys.clone(), meta, key_ttl);
         let rule = self.choose_rule(context.common);
         lock.redemption = self.redemption(context.common, rule);
         context.send_grant_marks(rule);
 
-        self.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
+        self.bid.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
         self.rounds += 1;
-        self.split_wait.cancel_cut();
-        self.variations.tokens = TokenNegotiation::default();
-        self.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
+        self.bid.split_wait.cancel_cut();
+        self.bid.tokens = TokenNegotiation::default();
+        self.bid.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
         self.phase = Phase::Voting;
         self.read_holders_with_round(context);
 
@@ -549,11 +515,11 @@ impl Acquisition {
         kind: RequestKind,
         reply: &Reply,
     ) -> NextAction {
-        if !self.round.on_reply(&mut context.common.redlock, node, kind, reply) {
+        if !self.bid.round.on_reply(&mut context.common.redlock, node, kind, reply) {
             return NextAction::Wait(self.timer());
         }
 
-        self.variations.tokens.on_reply(node, reply);
+        self.bid.tokens.on_reply(node, reply);
         self.decide(context)
     }
 
@@ -565,9 +531,9 @@ impl Acquisition {
         }
         let Some(vote) = reply.vote() else { return };
 
-        self.round.on_late_vote(node, vote);
+        self.bid.round.on_late_vote(node, vote);
         self.on_keys_blocked(context.common, vote.refused);
-        let Some(FailedRound { tally, .. }) = &mut self.last_failed_round else { return };
+        let Some(FailedRound { tally, .. }) = &mut self.bid.last_failed_round else { return };
         tally.record_vote(node, vote);
 
         if !vote.refused.is_empty() {
@@ -579,40 +545,40 @@ impl Acquisition {
     fn decide(&mut self, context: &mut CallContext<'_>) -> NextAction {
         debug_assert!(matches!(self.phase, Phase::Voting), "only a round in flight can be decided");
 
-        let mut result = self.round.result(&context.common.redlock);
-        let mut token_quorum = self.round.rule().votes_needed(context.config());
-        self.needs_all_nodes |= context.common.membership.needs_all_nodes();
-        if self.needs_all_nodes {
+        let mut result = self.bid.round.result(&context.common.redlock);
+        let mut token_quorum = self.bid.round.rule().votes_needed(context.config());
+        self.bid.needs_all_nodes |= context.common.membership.needs_all_nodes();
+        if self.bid.needs_all_nodes {
             // Any node may be the only one that remembers a lock, or that a conflicting membership has in common with
             // ours.
-            result = self.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
-            token_quorum = self.round.tally().min_grant_count();
+            result = self.bid.round.tally().unanimous_result(result, |node| context.nodes().error(node).is_some());
+            token_quorum = self.bid.round.tally().min_grant_count();
         }
-        result = self.round.result_with_ticket(result, context.quorum());
+        result = self.bid.round.result_with_ticket(result, context.quorum());
         if result == VoteResult::Rejected && self.awaits_votes_on_earlier_keys(context.quorum()) {
             result = VoteResult::Pending;
         }
 
         if result == VoteResult::Pending {
             self.limit_split_round(context.common);
-        } else if self.round.was_sent() {
-            self.split_wait.cancel_cut();
+        } else if self.bid.round.was_sent() {
+            self.bid.split_wait.cancel_cut();
 
             let now = context.now();
             let timeout = context.config().round_timeout(self.params.ttl);
             let distance = context.nodes().quorum_min_rtt();
-            context.common.admission.on_round_finished(now, self.round.sent_at(), timeout, distance);
+            context.common.admission.on_round_finished(now, self.bid.round.sent_at(), timeout, distance);
         }
 
         match result {
             VoteResult::Pending => NextAction::Wait(self.timer()),
             VoteResult::Rejected => self.fail_round(context),
             VoteResult::Granted
-                if context.config().fencing && !self.round.tally().has_recorded_tokens(token_quorum) =>
+                if context.config().fencing && !self.bid.round.tally().has_recorded_tokens(token_quorum) =>
             {
                 self.negotiate_tokens(context, token_quorum)
             }
-            VoteResult::Granted => match self.round.take_lease(&mut context.common.redlock) {
+            VoteResult::Granted => match self.bid.round.take_lease(&mut context.common.redlock) {
                 Some(lease) => {
                     context.common.connectivity.on_round_with_quorum();
                     self.release_ticket(context.common, &lease);
@@ -641,17 +607,17 @@ impl Acquisition {
     /// rival.
     fn undo_round(&mut self, context: &mut CallContext<'_>) {
         let call = context.call;
-        let votes = || failure::report_votes(self.round.tally(), context.now());
+        let votes = || failure::report_votes(self.bid.round.tally(), context.now());
         log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
 
-        if let Some(mut lock) = self.round.abort() {
+        if let Some(mut lock) = self.bid.round.abort() {
             self.keep_earlier_keys(context, &mut lock);
             context.common.pending.release_round(lock, call, self.rounds);
         }
         if self.was_refused() {
             self.contended = true;
             self.remember_granted_keys(context.quorum());
-            self.remote.on_round_refused(context, &self.params, &self.queues);
+            self.bid.remote.on_round_refused(context, &self.params, &self.queues);
         }
         if self.params.mode.is_semaphore() {
             context.common.local_queues.unreserve_permit(call, &self.queues);
@@ -660,12 +626,12 @@ impl Acquisition {
 
     /// Whether a node has refused the last round.
     fn was_refused(&self) -> bool {
-        self.round.tally().has_refusal()
+        self.bid.round.tally().has_refusal()
     }
 
     /// Sleeps after a failed round: in the remote queue if the key is taken, and otherwise until the next poll.
     fn await_next_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.split_wait.on_sleep();
+        self.bid.split_wait.on_sleep();
 
         // A call that is no longer eligible stays out of the remote queue: another call of this process has got the
         // lock meanwhile, and may hand it over.
@@ -690,7 +656,7 @@ impl Acquisition {
 
     /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
     pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotId) {
-        if let Some(lock) = self.round.abort() {
+        if let Some(lock) = self.bid.round.abort() {
             context.pending.release_round(lock, call, self.rounds);
         }
     }
@@ -713,8 +679,8 @@ impl Acquisition {
 
     /// Saves the tally of the round that has just failed, and tracks whether the failure is part of an outage.
     fn record_failed_round(&mut self, context: &mut EngineContext) {
-        let tally = self.round.tally().clone();
-        let rule = self.round.rule();
+        let tally = self.bid.round.tally().clone();
+        let rule = self.bid.round.rule();
 
         let outage = match tally.failure_kind_by(rule, context.config()) {
             AcquireFailure::Unavailable => Some(self.record_outage(context)),
@@ -723,16 +689,16 @@ impl Acquisition {
                 None
             }
         };
-        self.last_failed_round = Some(FailedRound { tally, rule, outage });
+        self.bid.last_failed_round = Some(FailedRound { tally, rule, outage });
     }
 
     /// Records that too few nodes have voted in the last round, and returns the outage as this call has seen it.
     fn record_outage(&self, context: &mut EngineContext) -> Outage {
         let now = context.now();
         let outage = if self.is_ttl_too_long(context) {
-            Outage { since: self.round.sent_at(), last_seen_at: now }
+            Outage { since: self.bid.round.sent_at(), last_seen_at: now }
         } else {
-            context.connectivity.on_round_without_quorum(self.round.sent_at(), now)
+            context.connectivity.on_round_without_quorum(self.bid.round.sent_at(), now)
         };
 
         self.share_timeout(context, outage);

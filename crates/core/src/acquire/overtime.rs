@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::deadlines::Deadlines;
-use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase, Variations};
+use super::{Acquisition, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::api::{AcquireFailure, AcquireParams, LocalBlocker, Overtime};
 use crate::config::RetryPolicy;
 use crate::context::{CallContext, EngineContext};
@@ -97,7 +97,7 @@ impl Acquisition {
 
         let now = context.now();
         let wait_end = self.wait_end_before_overtime(now);
-        let mut progress = self.variations.overtime.clone().unwrap_or(OvertimeProgress::new(wait_end));
+        let mut progress = self.overtime.clone().unwrap_or(OvertimeProgress::new(wait_end));
         progress.outage_since = is_outage.then(|| progress.outage_since.unwrap_or(wait_end));
         let is_split = failure == AcquireFailure::Undecided && self.needs_holder();
         progress.group = is_split.then(|| self.contested_group(context.common));
@@ -105,7 +105,7 @@ impl Acquisition {
         let end = progress.began + if is_split { split_overtime(context.common, overtime) } else { overtime.undecided };
         let deadline = progress.outage_since.map_or(end, |since| end.min(since + overtime.outage));
         // An attempt that was cut short has counted on another one, even if it has taken long to read the holders.
-        let was_cut_short = self.split_wait.cut_at().is_some();
+        let was_cut_short = self.bid.split_wait.cut_at().is_some();
         let awaits_lasting_lock = is_split && self.awaits_lasting_lock(context.common, end, self.deadlines.began());
         if now >= deadline && !was_cut_short && !awaits_lasting_lock {
             return None;
@@ -113,20 +113,20 @@ impl Acquisition {
 
         let params = AcquireParams { retry: RetryPolicy::NO_WAIT, ..self.params.clone() };
         let mut next = Self {
-            variations: Variations { overtime: Some(progress), ..Variations::default() },
+            overtime: Some(progress),
             rounds: self.rounds,
             contended: self.contended,
-            split_wait: self.split_wait.for_next_attempt(),
             ..Self::with_params(params, self.client, context.common)
         };
         next.queues.number = self.queues.number;
+        next.bid.split_wait = self.bid.split_wait.for_next_attempt();
         next.back_off(context, (!awaits_lasting_lock).then_some(deadline));
         Some(next)
     }
 
     /// Waits for the next attempt, which begins by the `deadline` at the latest.
     fn back_off(&mut self, context: &mut CallContext<'_>, deadline: Option<Instant>) {
-        let Some(progress) = &mut self.variations.overtime else { return };
+        let Some(progress) = &mut self.overtime else { return };
 
         let round_trip = if progress.group.is_some() { round_trip(context.common) } else { Duration::ZERO };
         let backoff = progress.backoff.max(FIRST_BACKOFF_ROUND_TRIPS * round_trip);
@@ -143,7 +143,7 @@ impl Acquisition {
 
     /// When the overtime ends, if the present attempt ends in a split vote `at` that time.
     fn overtime_end(&self, context: &EngineContext, at: Instant) -> Option<Instant> {
-        let progress = self.variations.overtime.as_ref();
+        let progress = self.overtime.as_ref();
         let began = progress.map_or(self.wait_end_before_overtime(at), |progress| progress.began);
         let length =
             |overtime: Overtime| if self.has_ticket() { overtime.undecided } else { split_overtime(context, overtime) };
@@ -157,7 +157,7 @@ impl Acquisition {
     }
 
     pub(crate) fn is_in_overtime(&self) -> bool {
-        self.variations.overtime.is_some()
+        self.overtime.is_some()
     }
 
     pub(crate) fn is_backing_off(&self) -> bool {
@@ -187,17 +187,17 @@ fn split_overtime(context: &EngineContext, overtime: Overtime) -> Duration {
 impl Acquisition {
     /// The group that the call is in.
     pub(crate) fn group(&self) -> Option<&GroupId> {
-        self.variations.overtime.as_ref()?.group.as_ref()
+        self.overtime.as_ref()?.group.as_ref()
     }
 
     /// Returns the group that the call was in.
     pub(crate) fn leave_group(&mut self) -> Option<GroupId> {
-        self.variations.overtime.as_mut()?.group.take()
+        self.overtime.as_mut()?.group.take()
     }
 
     /// The group for the first key that has defeated the last round.
     fn contested_group(&self, context: &EngineContext) -> GroupId {
-        let blocking_key = self.round.tally().blocking_keys(context.quorum()).iter().next().unwrap_or(0);
+        let blocking_key = self.bid.round.tally().blocking_keys(context.quorum()).iter().next().unwrap_or(0);
         let key = self.params.keys.iter_arcs().nth(blocking_key).expect("a round has the keys of its call");
         self.group_for(context, key)
     }
@@ -219,7 +219,7 @@ impl Acquisition {
         log_call!(context.call, &self.params.keys, FollowsAttempts);
 
         let began = self.deadlines.began();
-        self.variations.overtime.get_or_insert(OvertimeProgress::new(began)).group = Some(group);
+        self.overtime.get_or_insert(OvertimeProgress::new(began)).group = Some(group);
         self.contended = true;
         self.phase = Phase::Following;
         NextAction::Wait(self.timer())
@@ -248,26 +248,26 @@ impl Acquisition {
     }
 
     pub(crate) fn count_followed_attempt(&mut self) {
-        if let Some(progress) = &mut self.variations.overtime {
+        if let Some(progress) = &mut self.overtime {
             progress.followed_attempts += 1;
         }
     }
 
     /// Gives a follower that is about to fail the details for its error: a local `blocker`, or the votes on the `attempt`.
     pub(crate) fn adopt_report(&mut self, blocker: Option<LocalBlocker>, attempt: &Attempt) {
-        self.rounds += 1 + self.variations.overtime.as_ref().map_or(0, |progress| progress.followed_attempts);
-        self.last_failed_round = attempt.failed_round.clone().filter(|_| self.params.keys.single().is_some());
-        self.local_blocker = blocker.or(self.last_failed_round.is_none().then_some(LocalBlocker::Waiter));
+        self.rounds += 1 + self.overtime.as_ref().map_or(0, |progress| progress.followed_attempts);
+        self.bid.last_failed_round = attempt.failed_round.clone().filter(|_| self.params.keys.single().is_some());
+        self.local_blocker = blocker.or(self.bid.last_failed_round.is_none().then_some(LocalBlocker::Waiter));
     }
 
     pub(crate) fn pace(&self) -> Pace {
-        let backoff = self.variations.overtime.as_ref().map_or(FIRST_BACKOFF, |progress| progress.backoff);
+        let backoff = self.overtime.as_ref().map_or(FIRST_BACKOFF, |progress| progress.backoff);
         Pace { backoff, next_attempt_at: self.timer().filter(|_| self.is_backing_off()) }
     }
 
     /// Makes a follower the first call of its group, which goes on at the `pace` of the previous one.
     pub(crate) fn become_delegate(&mut self, context: &mut CallContext<'_>, pace: Pace) -> NextAction {
-        if let Some(progress) = &mut self.variations.overtime {
+        if let Some(progress) = &mut self.overtime {
             progress.backoff = pace.backoff;
         }
 

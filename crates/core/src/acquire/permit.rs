@@ -196,7 +196,7 @@ impl Acquisition {
             return None;
         }
 
-        let Some(key) = self.variations.permits.reserve(context, &mut self.queues) else {
+        let Some(key) = self.bid.permits.reserve(context, &mut self.queues) else {
             log_call!(context.call, &self.params.keys, HasNoFreePermit);
             self.contended = true;
             if self.may_retry(context.common) {
@@ -206,18 +206,19 @@ impl Acquisition {
             self.phase = Phase::QueuedLocally;
             return Some(NextAction::GiveUp);
         };
-        self.keys = key;
+        self.bid.keys = key;
         None
     }
 
     /// After a failed round, returns whether the call reads all permits of a semaphore.
     pub(super) fn begin_permit_scan(&mut self, context: &EngineContext) -> bool {
         // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
-        let is_unqueued_after_retry = self.rounds > 1 && !self.remote.is_queued();
-        let can_enqueue =
-            || self.is_blocking() && !is_unqueued_after_retry && self.remote.is_subscribed(context, &self.params.keys);
+        let is_unqueued_after_retry = self.rounds > 1 && !self.bid.remote.is_queued();
+        let can_enqueue = || {
+            self.is_blocking() && !is_unqueued_after_retry && self.bid.remote.is_subscribed(context, &self.params.keys)
+        };
         let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
-        self.variations.permits.on_round_failed(should_scan);
+        self.bid.permits.on_round_failed(should_scan);
         should_scan
     }
 }

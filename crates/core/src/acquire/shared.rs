@@ -36,10 +36,10 @@ impl Acquisition {
         }
 
         log_call!(call, &self.params.keys, QueuedLocally);
-        self.variations.is_follower = true;
-        self.remote.forget_notification();
+        self.is_follower = true;
+        self.bid.remote.forget_notification();
         self.contended = true;
-        self.last_failed_round = None;
+        self.bid.last_failed_round = None;
         self.phase = Phase::QueuedLocally;
         Some(NextAction::Wait(self.timer()))
     }
@@ -55,10 +55,10 @@ impl Acquisition {
     /// Returns whether the call skips the remote queue. A follower that starts without having become the delegate does
     /// so because the delegate has got the lock, after waiting in the remote queue on its behalf.
     pub(super) fn stop_following(&mut self, context: &CallContext<'_>) -> bool {
-        let was_follower = core::mem::take(&mut self.variations.is_follower);
+        let was_follower = core::mem::take(&mut self.is_follower);
         let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(context.call, &self.queues);
         if skips_remote_queue {
-            self.remote.inherit_notification();
+            self.bid.remote.inherit_notification();
         }
         skips_remote_queue
     }

@@ -57,10 +57,10 @@ impl SplitWait {
 impl Acquisition {
     /// Sets the time at which the round in flight is cut short, if it has just turned out to be split.
     pub(super) fn limit_split_round(&mut self, context: &EngineContext) {
-        let tally = self.round.tally();
-        if self.split_wait.cut_at.is_none() && tally.is_split(context.quorum()) {
+        let tally = self.bid.round.tally();
+        if self.bid.split_wait.cut_at.is_none() && tally.is_split(context.quorum()) {
             let awaited = tally.nodes(|vote| !vote.replied);
-            self.cut_short(context, awaited, self.round.sent_at()..self.round.timer());
+            self.cut_short(context, awaited, self.bid.round.sent_at()..self.bid.round.timer());
         }
     }
 
@@ -80,13 +80,13 @@ impl Acquisition {
         let hedge_delay = if are_all_stragglers { Duration::ZERO } else { config.hedge_delay() };
         let cut_at = wait.start + hedge_delay.max(2 * now.saturating_duration_since(wait.start));
 
-        let cutting_since = self.split_wait.cutting_since.unwrap_or(now);
+        let cutting_since = self.bid.split_wait.cutting_since.unwrap_or(now);
         let has_cut_for_long = now >= cutting_since + config.round_timeout(self.params.ttl);
         if cut_at >= wait.end || has_cut_for_long || !self.has_another_attempt(context, cut_at) {
             return None;
         }
 
-        self.split_wait = SplitWait { cut_at: Some(cut_at), cutting_since: Some(cutting_since) };
+        self.bid.split_wait = SplitWait { cut_at: Some(cut_at), cutting_since: Some(cutting_since) };
         Some(cut_at)
     }
 

@@ -55,7 +55,7 @@ impl Acquisition {
     /// Whether the failed round with this `tally` shows that another attempt is pointless.
     pub(super) fn has_verdict(&self, context: &EngineContext, tally: &Tally) -> bool {
         if self.has_ticket() {
-            return self.round.is_ticket_gone();
+            return self.bid.round.is_ticket_gone();
         }
 
         // If an ACL keeps the nodes from naming a holder, a waiter has to go by their refusals.
@@ -74,7 +74,7 @@ impl Acquisition {
     /// The call's own lock has ended before JavaScript accepted it, and must not count as a holder in its way.
     pub(crate) fn forget_sightings(&mut self, context: &mut EngineContext) {
         self.queues.number = context.local_queues.next_call_number();
-        self.holder_read = None;
+        self.bid.holder_read = None;
     }
 
     /// A remote queue has reported `ahead` other waiters, and no permit for this call.
@@ -107,7 +107,7 @@ impl Acquisition {
 impl Acquisition {
     /// Records each key or permit for which a quorum has named the same holder since the last round.
     pub(super) fn note_named_holders(&self, context: &mut EngineContext) {
-        let Some(read) = self.holder_read.filter(|_| self.needs_holder()) else { return };
+        let Some(read) = self.bid.holder_read.filter(|_| self.needs_holder()) else { return };
 
         for place in self.places() {
             let is_named = |state: &&KeyState| self.nodes_agreeing(place, state).len() >= context.quorum();
@@ -122,7 +122,7 @@ impl Acquisition {
 
     /// Records the locks that too few nodes have named, once no further report is expected.
     pub(super) fn note_minority_locks(&self, context: &mut EngineContext) {
-        let Some(read) = self.holder_read.filter(|_| self.lacks_holder(context)) else { return };
+        let Some(read) = self.bid.holder_read.filter(|_| self.lacks_holder(context)) else { return };
 
         for place in self.places() {
             let locks = self.find_minority_locks(context, place);
@@ -159,7 +159,7 @@ impl Acquisition {
 
     /// The nodes that may have granted a valid lock without naming it: they are out, or may have forgotten it.
     fn nodes_that_cannot_tell(&self, context: &EngineContext, place: Place) -> NodeMask {
-        let failed = self.round.tally().nodes(|vote| vote.error.is_some());
+        let failed = self.bid.round.tally().nodes(|vote| vote.error.is_some());
         let cannot_tell = |node: &usize| context.nodes().error(*node).is_some() || self.state(*node, place).is_none();
         failed.iter().filter(cannot_tell).collect::<NodeMask>() | context.nodes().young_voters()
     }
@@ -173,9 +173,9 @@ impl Acquisition {
     /// What the last read covers: all permits in a scan, and otherwise what the round has requested.
     fn places(&self) -> impl Iterator<Item = Place> {
         let requested = self.queues.permit;
-        let is_scanning = self.variations.permits.is_scanning();
+        let is_scanning = self.bid.permits.is_scanning();
         let permits = if is_scanning { 0..self.params.mode.permit_count() } else { requested..requested + 1 };
-        (0..self.keys.len()).flat_map(move |key| permits.clone().map(move |permit| Place { key, permit }))
+        (0..self.bid.keys.len()).flat_map(move |key| permits.clone().map(move |permit| Place { key, permit }))
     }
 
     /// What a node has reported about a place. The tally has the requested ones, without the call's own grants.
@@ -183,18 +183,18 @@ impl Acquisition {
         if place.permit == self.queues.permit {
             self.failed_tally()?.votes()[node].state(place.key)
         } else {
-            self.variations.permits.state(node, place.permit)
+            self.bid.permits.state(node, place.permit)
         }
     }
 
     /// What occupies a place, on each node that has reported a lock or other data there.
     fn occupants(&self, place: Place) -> impl Iterator<Item = &KeyState> {
-        let states = (0..self.round.tally().votes().len()).filter_map(move |node| self.state(node, place));
+        let states = (0..self.bid.round.tally().votes().len()).filter_map(move |node| self.state(node, place));
         states.filter(|state| matches!(state, KeyState::Held { .. } | KeyState::NotALock(_)))
     }
 
     fn nodes_agreeing(&self, place: Place, state: &KeyState) -> NodeMask {
         let agrees = |node: &usize| self.state(*node, place).is_some_and(|other| other.agrees_with(state));
-        (0..self.round.tally().votes().len()).filter(agrees).collect()
+        (0..self.bid.round.tally().votes().len()).filter(agrees).collect()
     }
 }

@@ -37,7 +37,7 @@ impl Acquisition {
     /// Whether the call sleeps because the nodes have reported a holder, or waiters that come first.
     pub(crate) fn sleeps_behind_holder(&self) -> bool {
         let was_refused = self.failed_round().is_some_and(|round| round.outage.is_none() && round.tally.has_refusal());
-        self.is_asleep() && !self.remote.was_notified() && (was_refused || self.remote.has_position())
+        self.is_asleep() && !self.bid.remote.was_notified() && (was_refused || self.bid.remote.has_position())
     }
 
     /// Handles the timer that is due while the call sleeps.
@@ -58,9 +58,9 @@ impl Acquisition {
             SleepTimer::Deadline => self.try_final_round(context),
             SleepTimer::Poll => self.poll(context),
             SleepTimer::Expiry | SleepTimer::Retry | SleepTimer::QueueCheck | SleepTimer::Yield => {
-                if self.remote.should_only_check_queue(timer == SleepTimer::Expiry) {
+                if self.bid.remote.should_only_check_queue(timer == SleepTimer::Expiry) {
                     self.poll_remote_queues(context)
-                } else if self.remote.was_notified() {
+                } else if self.bid.remote.was_notified() {
                     self.request_admission()
                 } else {
                     self.retry(context)
@@ -72,14 +72,14 @@ impl Acquisition {
     /// The regular poll. A waiter behind the head only refreshes its entry. The head runs a round instead, because the
     /// queue's node may be the only one that still has the key.
     fn poll(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if self.expects_notification() && self.rounds > 0 && !self.remote.is_head() {
+        if self.expects_notification() && self.rounds > 0 && !self.bid.remote.is_head() {
             self.sleep(context);
             return self.poll_remote_queues(context);
         }
 
         self.retries.polls = self.retries.polls.saturating_add(1);
         // The hint names a permit that has yet to expire, and another permit may be free sooner.
-        self.variations.permits.clear_hint();
+        self.bid.permits.clear_hint();
         self.retry(context)
     }
 
@@ -93,7 +93,7 @@ impl Acquisition {
     pub(super) fn update_expiry(&mut self, context: &mut CallContext<'_>) {
         // A limited number of retries has to last for the whole wait. A holder that renews its lock would use them up
         // with expiries that never happen.
-        if self.params.retry.limit.is_some() && !self.remote.is_queued() {
+        if self.params.retry.limit.is_some() && !self.bid.remote.is_queued() {
             return;
         }
 
@@ -101,7 +101,7 @@ impl Acquisition {
         if let Some(free_at) = self.failed_tally().and_then(|tally| tally.free_at(votes_needed)) {
             let at = free_at + context.random_between(Duration::ZERO, EXPIRY_JITTER);
             if self.wake_by(SleepTimer::Expiry, at.max(context.now() + MIN_RETRY_DELAY)) {
-                self.variations.permits.set_hint(self.queues.permit);
+                self.bid.permits.set_hint(self.queues.permit);
             }
         }
     }
@@ -114,7 +114,7 @@ impl Acquisition {
     }
 
     pub(super) fn may_be_notified(&self, context: &EngineContext) -> bool {
-        self.contended && self.remote.is_subscribed(context, &self.params.keys)
+        self.contended && self.bid.remote.is_subscribed(context, &self.params.keys)
     }
 
     pub(super) fn retries_left(&self) -> u32 {
@@ -123,13 +123,13 @@ impl Acquisition {
 
     /// Begins a round that no notification has caused, if the call may still retry.
     pub(super) fn retry(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.variations.permits.on_poll();
+        self.bid.permits.on_poll();
         if self.rounds == 0 {
             return self.request_admission();
         }
 
         // A waiter in a queue saves its last retry for the deadline.
-        if self.remote.is_queued() && self.retries_left() <= 1 {
+        if self.bid.remote.is_queued() && self.retries_left() <= 1 {
             self.sleep(context);
             return self.poll_remote_queues(context);
         }
@@ -146,25 +146,25 @@ impl Acquisition {
     pub(super) fn try_final_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         let grace = context.config().round_timeout(self.params.ttl);
         let is_on_time = self.effective_deadline().is_none_or(|deadline| context.now() <= deadline + grace);
-        let may_run_final_round = self.rounds == 0 || self.remote.was_notified() || self.retries_left() > 0;
+        let may_run_final_round = self.rounds == 0 || self.bid.remote.was_notified() || self.retries_left() > 0;
         if !is_on_time || !may_run_final_round || context.common.membership.is_awaiting_records() {
             return self.fail_after_reading_holders(context.common);
         }
 
-        self.retries.unprompted_rounds += u32::from(self.rounds > 0 && !self.remote.was_notified());
+        self.retries.unprompted_rounds += u32::from(self.rounds > 0 && !self.bid.remote.was_notified());
         self.request_admission()
     }
 
     /// Whether the call can rely on a notification, and so polls only to refresh its entry in the remote queue. A call
     /// with an intent lock cannot, because only a round shows whether shared holders remain, and renews that lock.
     pub(super) fn expects_notification(&self) -> bool {
-        self.remote.is_queued() && !self.variations.intent_lock.is_requested()
+        self.bid.remote.is_queued() && !self.bid.intent_lock.is_requested()
     }
 
     /// Puts the call to sleep until its next poll, and discards its other timers.
     pub(super) fn sleep(&mut self, context: &mut CallContext<'_>) -> NextAction {
         debug_assert!(self.is_blocking(), "a non-blocking call never sleeps");
-        debug_assert!(self.round.lock().is_none(), "a call does not sleep while its round is in flight");
+        debug_assert!(self.bid.round.lock().is_none(), "a call does not sleep while its round is in flight");
 
         let poll = self.next_poll(context);
         self.phase = Phase::Sleeping(SleepTimers::default().with(SleepTimer::Poll, Some(poll)));
@@ -187,7 +187,7 @@ impl Acquisition {
     /// nominal value ("equal jitter"), so that waiters do not poll in lockstep.
     fn next_poll(&self, context: &mut CallContext<'_>) -> Instant {
         let retry = &self.params.retry;
-        let only_refreshes = self.expects_notification() || (self.remote.is_queued() && self.retries_left() <= 1);
+        let only_refreshes = self.expects_notification() || (self.bid.remote.is_queued() && self.retries_left() <= 1);
         let delay = if only_refreshes {
             (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL)
         } else {
@@ -197,7 +197,7 @@ impl Acquisition {
 
         // The last of a limited number of retries makes up for the time that jitter has taken off the others.
         if let Some(limit) = retry.limit
-            && !self.remote.is_queued()
+            && !self.bid.remote.is_queued()
             && self.retries_left() == 1
         {
             poll = poll.max(self.deadlines.began() + limit.total_delay);
@@ -214,11 +214,11 @@ impl Acquisition {
     ) -> Option<NextAction> {
         let has_picked = if self.is_blocking() {
             !is_due(self.effective_deadline(), context.now())
-                && self.variations.permits.pick_between_polls(context, &self.queues)
+                && self.bid.permits.pick_between_polls(context, &self.queues)
         } else if self.needs_holder() {
-            self.variations.permits.pick_untried(context, &self.queues)
+            self.bid.permits.pick_untried(context, &self.queues)
         } else {
-            self.variations.permits.pick_until_all_taken(context, &self.queues, is_scan_complete)
+            self.bid.permits.pick_until_all_taken(context, &self.queues, is_scan_complete)
         };
         if !has_picked {
             return None;
@@ -264,7 +264,7 @@ impl Acquisition {
 impl Acquisition {
     /// Enqueues the call in its remote queues, or refreshes its entries. Returns false if the call cannot be notified.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        self.remote.enqueue(context, &self.params, &self.queues, self.awaited_keys(), self.rounds)
+        self.bid.remote.enqueue(context, &self.params, &self.queues, self.awaited_keys(), self.rounds)
     }
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
@@ -276,7 +276,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
-        let was_queued = self.remote.is_queued();
+        let was_queued = self.bid.remote.is_queued();
         if !self.enqueue_remote(context) {
             let next_poll = self.next_poll(context);
             self.wake_by(SleepTimer::Poll, next_poll);
@@ -292,7 +292,7 @@ impl Acquisition {
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         if self.is_asleep() {
             self.wake_by(SleepTimer::QueueCheck, context.now() + REENQUEUE_DELAY);
-            self.remote.on_skipped();
+            self.bid.remote.on_skipped();
         }
         NextAction::Wait(self.timer())
     }
@@ -311,18 +311,18 @@ impl Acquisition {
         }
 
         let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
-            self.remote.on_enqueue_failed(context.common, node, reply);
+            self.bid.remote.on_enqueue_failed(context.common, node, reply);
             return self.schedule_retry(context, self.delay_without_queue(context.common));
         };
         context.common.record_enqueued(self.client);
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
-        let had_granted = self.round.tally().votes().get(node).is_some_and(|vote| vote.granted.contains(key_index));
+        let had_granted = self.bid.round.tally().votes().get(node).is_some_and(|vote| vote.granted.contains(key_index));
         let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
 
         log_call!(context.call, &self.params.keys, WokenByFreeKey);
-        self.variations.permits.set_hint(permit);
-        let delay = self.remote.on_key_free(context.common, node, key_index, had_granted);
+        self.bid.permits.set_hint(permit);
+        let delay = self.bid.remote.on_key_free(context.common, node, key_index, had_granted);
         self.schedule_retry(context, delay)
     }
 
@@ -347,14 +347,14 @@ impl Acquisition {
         had_granted: bool,
     ) -> NextAction {
         self.contended = true;
-        self.remote.set_position(ahead);
+        self.bid.remote.set_position(ahead);
         self.note_queue_position(context.common, ahead);
 
         // The node knows no expiry between two holders, or if the key has no TTL. The next holder probably has the same
         // TTL as this call.
         let has_no_known_expiry = remaining == Duration::MAX;
         let remaining = if has_no_known_expiry { self.params.ttl.max(*HEAD_CHECK_INTERVAL.end()) } else { remaining };
-        let expiry = context.now() + remaining + self.remote.stagger_delay(context, ahead);
+        let expiry = context.now() + remaining + self.bid.remote.stagger_delay(context, ahead);
         self.wake_by(SleepTimer::Expiry, expiry);
 
         if ahead == 0 && self.rounds == 0 {
@@ -367,7 +367,7 @@ impl Acquisition {
             // The head has just seen that the key is taken, so an earlier round or check would be in vain.
             *timers = timers.with(SleepTimer::Retry, None).with(SleepTimer::QueueCheck, None);
         }
-        if let Some(at) = next_check(ahead, context.now(), self.round.sent_at()) {
+        if let Some(at) = next_check(ahead, context.now(), self.bid.round.sent_at()) {
             self.wake_by(SleepTimer::QueueCheck, at);
         }
 
@@ -378,7 +378,7 @@ impl Acquisition {
         // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
         // some of them, and would notify itself endlessly.
         if (had_granted || is_stuck) && self.params.keys.single().is_some() {
-            self.remote.notify_heads(context.common, &self.params, &self.queues, None);
+            self.bid.remote.notify_heads(context.common, &self.params, &self.queues, None);
         }
         NextAction::Wait(self.timer())
     }
@@ -395,15 +395,15 @@ impl Acquisition {
         }
 
         log_call!(context.call, &self.params.keys, WokenByNotification);
-        self.variations.permits.set_hint(permit);
+        self.bid.permits.set_hint(permit);
         let key_index = self.params.keys.index_of(base).unwrap_or(0);
-        let delay = self.remote.on_notified(context.common, node, key_index);
+        let delay = self.bid.remote.on_notified(context.common, node, key_index);
         Some(if delay.is_zero() { self.request_admission() } else { self.schedule_retry(context, delay) })
     }
 
     /// Checks the remote queues without beginning a round, and refreshes the call's entries.
     pub(super) fn poll_remote_queues(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.remote.begin_poll(context.common, &self.params, &self.queues);
+        self.bid.remote.begin_poll(context.common, &self.params, &self.queues);
         if let Phase::Sleeping(timers) = &mut self.phase {
             timers.keep_only_poll();
         }

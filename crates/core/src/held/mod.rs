@@ -384,7 +384,7 @@ impl LocalLease {
         let call = context.call;
         next.on_granted(context.common, call, self.quorum_lease.lock().slot);
         next.queues.permit = self.queues.permit;
-        next.keys = self.quorum_lease.lock().keys.clone();
+        next.bid.keys = self.quorum_lease.lock().keys.clone();
 
         self.queues.mode = next.queues.mode;
         self.holder = call;
