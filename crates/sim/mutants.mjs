@@ -13,7 +13,7 @@ const longestRound = 'MAX_ROUND_DURATION + self.drift(MAX_ROUND_DURATION)'
 /** The loop that dequeues the waiters which the engine then enqueues again under its new channel. */
 const dequeueWaiters = `for &call in &waiters {
   if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
-    acquisition.dequeue_remote(&mut self.context, call);
+    acquisition.dequeue_remote(&mut self.context);
   }
 }`
 
@@ -518,7 +518,7 @@ export const mutants = {
     'A waiter that gives up just as it is notified does not pass the notification on.',
     [
       'acquire/remote_wait.rs',
-      'self.notify_heads(context, params, handle, (!params.retry.wait.is_zero()).then_some(call));',
+      'self.notify_current_head(context, keys, !params.retry.wait.is_zero());',
       '',
     ],
     ['engine/notifications.rs', 'self.context.pending.notify(task);', ''],

@@ -103,7 +103,7 @@ impl Acquisition {
         }
         // Its entries are ordered by the time that it has waited, so it loses nothing by leaving the queues.
         if awaited_key != previous_key && (previous_key.is_some() || self.is_queued_remotely()) {
-            self.dequeue_remote(context.common, context.call);
+            self.dequeue_remote(context.common);
         }
     }
 
@@ -124,9 +124,9 @@ impl Acquisition {
     }
 
     /// Releases the keys that the call has kept without a notification, because its next round takes them again.
-    pub(crate) fn free_keys_for_round(&mut self, context: &mut EngineContext, call: SlotId) {
+    pub(crate) fn free_keys_for_round(&mut self, context: &mut EngineContext) {
         if let Some(lock) = self.take_kept_keys() {
-            context.pending.release_round(lock, call, self.rounds);
+            context.pending.release_round(lock, self.bid.address, self.bid.round_number);
         }
     }
 

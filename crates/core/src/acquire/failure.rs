@@ -163,7 +163,8 @@ impl Acquisition {
 
         FailureReport {
             keys: Some(self.params.keys.clone()),
-            rounds: self.rounds,
+            // A call that has begun no round may still report the votes on one that it has inherited.
+            rounds: self.rounds.max(self.bid.round_number.min(1)),
             retry_after: retry_at.map(|at| at.saturating_duration_since(now)),
             wait_cause: retry_at.and_then(|_| context.nodes().wait_cause(config, self.params.guarded_ttl(), now)),
             is_connecting: is_unavailable && context.connectivity.is_first_connect_pending(&context.redlock),

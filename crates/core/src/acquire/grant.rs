@@ -33,24 +33,24 @@ impl Acceptance {
 
 impl Acquisition {
     /// The call has got the lock in the slot `lock`, through its own round or a handover.
-    pub(crate) fn on_granted(&mut self, context: &mut EngineContext, call: SlotId, lock: SlotId) {
+    pub(crate) fn on_granted(&mut self, context: &mut EngineContext, lock: SlotId) {
         debug_assert!(self.bid.round.lock().is_none(), "a call that has its lock has no round in flight");
 
         self.phase = Phase::Granted { lock };
         self.queues.left = KeyMask::NONE;
         self.release_intent(context);
         self.give_back_keys(context);
-        self.dequeue_remote(context, call);
+        self.dequeue_remote(context);
     }
 
     /// Passes the call's entry in the remote queue on to its lock.
-    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext, call: SlotId) -> Option<(usize, WaiterId)> {
-        self.bid.remote.transfer_waiter_id(context, call, &self.params)
+    pub(crate) fn transfer_waiter_id(&mut self, context: &EngineContext) -> Option<(usize, WaiterId)> {
+        self.bid.remote.transfer_waiter_id(context, &self.params)
     }
 
     /// Removes the call from the remote queues.
-    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext, call: SlotId) {
-        self.bid.remote.dequeue(context, call, &self.params, &self.queues, &self.bid.round);
+    pub(crate) fn dequeue_remote(&mut self, context: &mut EngineContext) {
+        self.bid.remote.dequeue(context, &self.params, &self.queues, &self.bid.round);
     }
 
     /// Releases the intent lock, because the call has the keys or waits no longer.
@@ -92,6 +92,7 @@ impl Acquisition {
 
         // After a handover, the call may not have run a round of its own.
         self.rounds = self.rounds.max(1);
+        self.bid.round_number = self.bid.round_number.max(1);
         self.bid.round.set_failed_tally(tally);
         self.phase = Phase::Voting;
         self.fail_round(context)

@@ -83,8 +83,8 @@ impl Acquisition {
     }
 
     fn read_holders_on(&self, context: &mut CallContext<'_>, node: usize, keys: &Keys) {
-        let kind = RequestKind::GetHolder { round: self.rounds };
-        context.common.redlock.send_get_holder(node, context.call, kind, keys);
+        let kind = RequestKind::GetHolder { round: self.bid.round_number };
+        context.common.redlock.send_get_holder(node, self.bid.address, kind, keys);
     }
 
     /// Handles a node's reply to the read of the holders that belongs to the given round.
@@ -95,11 +95,11 @@ impl Acquisition {
         round: u32,
         states: Vec<KeyState>,
     ) -> NextAction {
-        if round == self.rounds && matches!(self.phase, Phase::Voting) {
+        if round == self.bid.round_number && matches!(self.phase, Phase::Voting) {
             self.bid.round.record_holders(node, context.now(), states);
             return NextAction::Wait(self.timer());
         }
-        if round != self.rounds || !self.is_between_rounds() {
+        if round != self.bid.round_number || !self.is_between_rounds() {
             return NextAction::Wait(self.timer());
         }
 

@@ -119,7 +119,7 @@ impl Acquisition {
         for key in all_keys.iter().filter(|key| self.bid.remote.has_offer_for(*key)) {
             bypass.passable_keys.insert(key);
         }
-        if self.rounds > 0 {
+        if self.bid.round_number > 0 {
             bypass.turns += 1;
         }
 

@@ -32,6 +32,8 @@
 //! node's vote ([`failure`]). It needs a [`verdict`] to say that the key is busy, and after a split vote, retries in
 //! [`overtime`] until it has one. What JavaScript calls `attempts` is the number of rounds.
 //!
+//! A call that is cancelled leaves its round and its place in the remote queue, its [`bid`], to the next local waiter.
+//!
 //! # Variations
 //!
 //! - A *non-blocking* call (`wait: 0`) uses neither queue, and fails if another holder has the key. It still waits for
@@ -47,7 +49,7 @@
 
 mod admission_wait;
 mod backfill;
-mod bid;
+pub(crate) mod bid;
 mod deadlines;
 pub(crate) mod failure;
 mod fencing;
@@ -158,7 +160,7 @@ enum Phase {
 ///
 /// At most one round is in flight, and only in [`Phase::Voting`]. Every round has a lock id of its own, so a delayed
 /// request or release from an earlier round cannot affect a later one. The requests that follow a round carry its
-/// number, and their replies are ignored once another round has begun.
+/// number, and their replies are ignored once another round has begun. All that is part of the call's [`Bid`].
 ///
 /// The rounds are in this file, the time between them is in [`waiting`], and the two ways to end are in [`grant`] and
 /// [`failure`]. The [variations](self#variations) have files of their own too, whose methods do nothing for other calls.
@@ -171,7 +173,7 @@ pub(crate) struct Acquisition {
     deadlines: Deadlines,
     pub(crate) bid: Bid,
 
-    /// The number of rounds begun.
+    /// The number of rounds that this call has begun.
     pub(crate) rounds: u32,
     /// The other call of this process behind which this one has given up.
     local_blocker: Option<LocalBlocker>,
@@ -189,18 +191,18 @@ pub(crate) struct Acquisition {
 }
 
 impl Acquisition {
-    pub(crate) fn new(mut params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
+    pub(crate) fn new(mut params: AcquireParams, call: SlotId, client: ClientId, context: &mut EngineContext) -> Self {
         ticket::convert_wait_to_overtime(&mut params);
-        Self::with_params(params, client, context)
+        Self::with_params(params, call, client, context)
     }
 
-    fn with_params(params: AcquireParams, client: ClientId, context: &mut EngineContext) -> Self {
+    fn with_params(params: AcquireParams, call: SlotId, client: ClientId, context: &mut EngineContext) -> Self {
         Self {
             client,
             queues: context.local_queues.add_ref(&params),
             phase: Phase::QueuedLocally,
             deadlines: Deadlines::new(context.now(), params.retry.wait, context.config().connect_timeout),
-            bid: Bid::new(&params, client, context.now()),
+            bid: Bid::new(&params, call, client, context.now()),
             rounds: 0,
             local_blocker: None,
             contended: false,
@@ -246,7 +248,7 @@ impl Acquisition {
     /// Whether the round with this number still occupies the admission window: it is in flight, or has won a lock that
     /// JavaScript has not accepted yet.
     pub(crate) fn is_round_active(&self, round: u32) -> bool {
-        self.rounds == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
+        self.bid.round_number == round && matches!(self.phase, Phase::Voting | Phase::Granted { .. })
     }
 
     /// The deadline by which the call is ordered while it waits for admission. For a non-blocking call this is `now`,
@@ -401,7 +403,13 @@ impl Acquisition {
 
         match self.phase {
             Phase::AwaitingConnection { .. } => self.proceed_if_connected(context),
-            Phase::Voting if self.bid.split_wait.is_cut_due(context.now()) => self.fail_round(context),
+            Phase::Voting if self.bid.split_wait.is_cut_due(context.now()) => {
+                if self.can_use_round(context.common, false) {
+                    self.fail_round(context)
+                } else {
+                    self.repeat_round(context)
+                }
+            }
             Phase::Voting => {
                 self.bid.round.time_out();
                 self.decide(context)
@@ -474,6 +482,8 @@ impl Acquisition {
 
         self.bid.round = Round::begin(&mut context.common.redlock, lock, self.params.ttl, rule);
         self.rounds += 1;
+        self.bid.round_number += 1;
+        self.bid.inherited_terms = None;
         self.bid.split_wait.cancel_cut();
         self.bid.tokens = TokenNegotiation::default();
         self.bid.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });
@@ -526,7 +536,7 @@ impl Acquisition {
     /// Handles a vote that arrives after its round has failed. The vote cannot change the result, but it still shows
     /// whether another holder has the key on that node.
     pub(crate) fn on_late_vote(&mut self, context: &mut CallContext<'_>, node: usize, round: u32, reply: &Reply) {
-        if round != self.rounds || !self.is_between_rounds() {
+        if round != self.bid.round_number || !self.is_between_rounds() {
             return;
         }
         let Some(vote) = reply.vote() else { return };
@@ -572,6 +582,7 @@ impl Acquisition {
 
         match result {
             VoteResult::Pending => NextAction::Wait(self.timer()),
+            _ if !self.can_use_round(context.common, result == VoteResult::Granted) => self.repeat_round(context),
             VoteResult::Rejected => self.fail_round(context),
             VoteResult::Granted
                 if context.config().fencing && !self.bid.round.tally().has_recorded_tokens(token_quorum) =>
@@ -579,7 +590,8 @@ impl Acquisition {
                 self.negotiate_tokens(context, token_quorum)
             }
             VoteResult::Granted => match self.bid.round.take_lease(&mut context.common.redlock) {
-                Some(lease) => {
+                Some(mut lease) => {
+                    self.adopt_lease(context.common, &mut lease);
                     context.common.connectivity.on_round_with_quorum();
                     self.release_ticket(context.common, &lease);
                     NextAction::Granted(lease)
@@ -608,11 +620,11 @@ impl Acquisition {
     fn undo_round(&mut self, context: &mut CallContext<'_>) {
         let call = context.call;
         let votes = || failure::report_votes(self.bid.round.tally(), context.now());
-        log_call!(call, &self.params.keys, RoundFailed { round: self.rounds, votes: &votes() });
+        log_call!(call, &self.params.keys, RoundFailed { round: self.rounds.max(1), votes: &votes() });
 
         if let Some(mut lock) = self.bid.round.abort() {
             self.keep_earlier_keys(context, &mut lock);
-            context.common.pending.release_round(lock, call, self.rounds);
+            context.common.pending.release_round(lock, self.bid.address, self.bid.round_number);
         }
         if self.was_refused() {
             self.contended = true;
@@ -655,9 +667,9 @@ impl Acquisition {
     }
 
     /// Ends the round in flight, if there is one, and releases its lock on every node that may have granted a key.
-    pub(crate) fn abort_round(&mut self, context: &mut EngineContext, call: SlotId) {
+    pub(crate) fn abort_round(&mut self, context: &mut EngineContext) {
         if let Some(lock) = self.bid.round.abort() {
-            context.pending.release_round(lock, call, self.rounds);
+            context.pending.release_round(lock, self.bid.address, self.bid.round_number);
         }
     }
 

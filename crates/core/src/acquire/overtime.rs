@@ -116,9 +116,10 @@ impl Acquisition {
             overtime: Some(progress),
             rounds: self.rounds,
             contended: self.contended,
-            ..Self::with_params(params, self.client, context.common)
+            ..Self::with_params(params, self.bid.address, self.client, context.common)
         };
         next.queues.number = self.queues.number;
+        next.bid.round_number = self.bid.round_number;
         next.bid.split_wait = self.bid.split_wait.for_next_attempt();
         next.back_off(context, (!awaits_lasting_lock).then_some(deadline));
         Some(next)
@@ -263,6 +264,14 @@ impl Acquisition {
     pub(crate) fn pace(&self) -> Pace {
         let backoff = self.overtime.as_ref().map_or(FIRST_BACKOFF, |progress| progress.backoff);
         Pace { backoff, next_attempt_at: self.timer().filter(|_| self.is_backing_off()) }
+    }
+
+    /// Goes on with the attempt and the backoff of the `delegate` whose bid this follower has inherited.
+    pub(super) fn take_over_attempt(&mut self, delegate: &Self) {
+        self.deadlines = delegate.deadlines.clone();
+        if let Some(progress) = &mut self.overtime {
+            progress.backoff = delegate.pace().backoff;
+        }
     }
 
     /// Makes a follower the first call of its group, which goes on at the `pace` of the previous one.

@@ -213,7 +213,7 @@ impl Acquisition {
     /// After a failed round, returns whether the call reads all permits of a semaphore.
     pub(super) fn begin_permit_scan(&mut self, context: &EngineContext) -> bool {
         // A remote queue would name a free permit, so only a call that cannot be in one scans the permits.
-        let is_unqueued_after_retry = self.rounds > 1 && !self.bid.remote.is_queued();
+        let is_unqueued_after_retry = self.bid.round_number > 1 && !self.bid.remote.is_queued();
         let can_enqueue = || {
             self.is_blocking() && !is_unqueued_after_retry && self.bid.remote.is_subscribed(context, &self.params.keys)
         };

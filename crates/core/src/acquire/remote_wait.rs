@@ -39,6 +39,8 @@ const MAX_STAGGER_STEPS: u32 = 50;
 /// begins a round is up to [`Acquisition`](super::Acquisition).
 #[derive(Clone, Debug, Hash)]
 pub(super) struct RemoteWait {
+    /// The [address](super::bid::Bid::address) of the bid, under which it is enqueued.
+    address: SlotId,
     client: ClientId,
     /// Since when this call has wanted the keys on behalf of its process. Each enqueue request reports the time since.
     waiting_since: Instant,
@@ -108,8 +110,9 @@ impl Offer {
 }
 
 impl RemoteWait {
-    pub(super) fn new(client: ClientId, now: Instant) -> Self {
+    pub(super) fn new(address: SlotId, client: ClientId, now: Instant) -> Self {
         Self {
+            address,
             client,
             waiting_since: now,
             entries: Entries {
@@ -124,6 +127,11 @@ impl RemoteWait {
             rival_reaction_time: Duration::ZERO,
             split_votes: 0,
         }
+    }
+
+    /// The wait passes to a call of this client, which must have the same key prefix.
+    pub(super) fn set_client(&mut self, client: ClientId) {
+        self.client = client;
     }
 
     pub(super) fn is_queued(&self) -> bool {
@@ -175,6 +183,13 @@ impl RemoteWait {
         self.offer.open();
     }
 
+    /// The last round does not count, so it has not used up its offer.
+    pub(super) fn reopen_offer(&mut self) {
+        if self.offer == Offer::Taken {
+            self.offer.open();
+        }
+    }
+
     pub(super) fn forget_notification(&mut self) {
         self.offer = Offer::Awaited;
     }
@@ -206,7 +221,7 @@ impl RemoteWait {
 
         // The marks are part of the call's id, so the entries under the old id must go.
         for node in core::mem::take(&mut self.entries.nodes).iter() {
-            let old_id = self.waiter_id(context.common, node, context.call);
+            let old_id = self.waiter_id(context.common, node);
             for (_, keys) in self.list_queues(context.common, params, handle) {
                 let task = NotifyTask::notify_head(context.now(), node, keys, Some(old_id));
                 context.common.pending.remove_replaced_entry(task);
@@ -246,9 +261,9 @@ impl RemoteWait {
         for (key_index, (queue_node, keys)) in queues {
             for node in self.nodes_to_use(context.common, queue_node).iter() {
                 self.entries.nodes.insert(node);
-                let waiter = self.waiter_id(context.common, node, context.call);
+                let waiter = self.waiter_id(context.common, node);
                 context.common.pending.enqueue(PendingEnqueue {
-                    call: context.call,
+                    address: self.address,
                     node,
                     waiter,
                     keys: keys.clone(),
@@ -267,7 +282,6 @@ impl RemoteWait {
     pub(super) fn dequeue(
         &mut self,
         context: &mut EngineContext,
-        call: SlotId,
         params: &AcquireParams,
         handle: &QueueHandle,
         round: &Round,
@@ -276,8 +290,10 @@ impl RemoteWait {
         let may_have_grants =
             round.lock().is_some() || round.tally().votes().iter().any(|vote| !vote.granted.is_empty());
         if core::mem::take(&mut self.entries.is_queued) || may_have_grants {
-            // A non-blocking call has no entry to remove.
-            self.notify_heads(context, params, handle, (!params.retry.wait.is_zero()).then_some(call));
+            for (_, keys) in self.list_queues(context, params, handle) {
+                // A non-blocking call has no entry to remove.
+                self.notify_current_head(context, keys, !params.retry.wait.is_zero());
+            }
         }
 
         // The call may also have entries on other nodes, because it uses them all or because the queue has moved. With
@@ -290,7 +306,7 @@ impl RemoteWait {
             for (_, keys) in self.list_queues(context, params, handle) {
                 let current_node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
                 if current_node != Some(node) {
-                    self.notify_head(context, node, keys, Some(call));
+                    self.notify_head(context, node, keys, true);
                 }
             }
         }
@@ -305,7 +321,6 @@ impl RemoteWait {
     pub(super) fn transfer_waiter_id(
         &mut self,
         context: &EngineContext,
-        call: SlotId,
         params: &AcquireParams,
     ) -> Option<(usize, WaiterId)> {
         if !self.entries.is_queued || !params.mode.is_exclusive() || params.hold_for_ttl {
@@ -314,28 +329,28 @@ impl RemoteWait {
         let node = params.keys.single().and_then(|key| context.subscribed_queue_node(self.client, key))?;
 
         self.entries.is_queued = false;
-        Some((node, self.waiter_id(context, node, call)))
+        Some((node, self.waiter_id(context, node)))
     }
 
-    /// Has the nodes notify the head of each queue whose key is free, after they have dequeued the `leaving` call.
-    pub(super) fn notify_heads(
-        &self,
-        context: &mut EngineContext,
-        params: &AcquireParams,
-        handle: &QueueHandle,
-        leaving: Option<SlotId>,
-    ) {
+    /// Has the nodes notify the head of each queue whose key is free.
+    pub(super) fn notify_heads(&self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
         for (_, keys) in self.list_queues(context, params, handle) {
-            // Other processes may be subscribed to the queue's node even if this one is not yet.
-            let node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
-            if let Some(node) = node {
-                self.notify_head(context, node, keys, leaving);
-            }
+            self.notify_current_head(context, keys, false);
         }
     }
 
-    fn notify_head(&self, context: &mut EngineContext, node: usize, keys: Keys, leaving: Option<SlotId>) {
-        let waiter = leaving.map(|call| self.waiter_id(context, node, call));
+    /// Like [`Self::notify_head`], on the node that has the queue now. Other processes may be subscribed to that node
+    /// even if this one is not yet.
+    fn notify_current_head(&self, context: &mut EngineContext, keys: Keys, is_leaving: bool) {
+        let node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
+        if let Some(node) = node {
+            self.notify_head(context, node, keys, is_leaving);
+        }
+    }
+
+    /// Has a node notify the head of one queue, after it has removed this call's entry if the call `is_leaving`.
+    fn notify_head(&self, context: &mut EngineContext, node: usize, keys: Keys, is_leaving: bool) {
+        let waiter = is_leaving.then(|| self.waiter_id(context, node));
         context.pending.notify(NotifyTask::notify_head(context.now(), node, keys, waiter));
     }
 
@@ -348,7 +363,7 @@ impl RemoteWait {
     pub(super) fn begin_poll(&mut self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
         if !self.is_head() {
             self.position = Position::Unknown;
-            self.notify_heads(context, params, handle, None);
+            self.notify_heads(context, params, handle);
         }
     }
 
@@ -434,8 +449,8 @@ impl RemoteWait {
         }
     }
 
-    fn waiter_id(&self, context: &EngineContext, node: usize, call: SlotId) -> WaiterId {
-        context.waiter_id(node, self.client, call).with_marks(self.entries.marks)
+    fn waiter_id(&self, context: &EngineContext, node: usize) -> WaiterId {
+        context.waiter_id(node, self.client, self.address).with_marks(self.entries.marks)
     }
 
     /// One queue for each key of the call: its node, if that can notify this client, and the keys of all its permits.

@@ -82,7 +82,7 @@ impl Acquisition {
     /// After a round, those waiters may just be the other parties to a split vote. The node's word is still taken for
     /// the rest of a semaphore's permits once one has been seen held, because a waiter only reads those that it requests.
     pub(super) fn note_queue_position(&mut self, context: &EngineContext, ahead: u32) {
-        self.is_behind_others |= (ahead > 0 && self.rounds == 0)
+        self.is_behind_others |= (ahead > 0 && self.bid.round_number == 0)
             || context.local_queues.has_seen_permit_held(&self.queues, self.accepted_evidence());
     }
 

@@ -6,6 +6,7 @@ use super::remote_wait::{HEAD_CHECK_INTERVAL, next_check};
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
+use crate::mode::LockMode;
 use crate::protocol::{QueueStatus, Reply};
 use crate::queue::local::parse_permit_key;
 use crate::redlock::tally::Tally;
@@ -21,8 +22,6 @@ const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 /// How often a call has tried again.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Retries {
-    /// How often the call has polled, which determines its backoff.
-    polls: u32,
     /// The rounds after the first that no notification caused. A [`RetryLimit`](crate::RetryLimit) counts them.
     unprompted_rounds: u32,
 }
@@ -72,15 +71,32 @@ impl Acquisition {
     /// The regular poll. A waiter behind the head only refreshes its entry. The head runs a round instead, because the
     /// queue's node may be the only one that still has the key.
     fn poll(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if self.expects_notification() && self.rounds > 0 && !self.bid.remote.is_head() {
+        if self.expects_notification() && self.bid.round_number > 0 && !self.bid.remote.is_head() {
             self.sleep(context);
             return self.poll_remote_queues(context);
         }
 
-        self.retries.polls = self.retries.polls.saturating_add(1);
+        self.bid.polls = self.bid.polls.saturating_add(1);
         // The hint names a permit that has yet to expire, and another permit may be free sooner.
         self.bid.permits.clear_hint();
         self.retry(context)
+    }
+
+    /// Adapts the wait that the call has inherited from one with the `previous_mode`.
+    pub(super) fn take_over_wait(&mut self, context: &mut CallContext<'_>, previous_mode: LockMode) {
+        context.common.local_queues.take_over_delegation(context.call, &self.queues);
+
+        // This call's own backoff may be shorter.
+        if self.is_asleep() {
+            let next_poll = self.next_poll(context);
+            self.wake_by(SleepTimer::Poll, next_poll);
+        }
+
+        // A reader need not wait for the readers that were in the way of a writer.
+        if self.params.mode.is_shared() && !previous_mode.is_shared() {
+            self.release_intent(context.common);
+            self.wake_by(SleepTimer::QueueCheck, context.now() + *HEAD_CHECK_INTERVAL.start());
+        }
     }
 
     /// Makes a timer of a sleeping call fire by `at`. Returns whether that is sooner than before.
@@ -109,7 +125,7 @@ impl Acquisition {
     /// Whether the call may wait for another round. It must be a blocking call whose deadline has not passed, and must
     /// either have a retry left or be able to get a notification, since a round after a notification uses up no retry.
     pub(super) fn may_retry(&self, context: &EngineContext) -> bool {
-        let can_get_round = self.retries_left() > 0 || self.may_be_notified(context);
+        let can_get_round = self.rounds == 0 || self.retries_left() > 0 || self.may_be_notified(context);
         self.is_blocking() && !is_due(self.effective_deadline(), context.now()) && can_get_round
     }
 
@@ -191,7 +207,7 @@ impl Acquisition {
         let delay = if only_refreshes {
             (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL)
         } else {
-            retry.backoff(self.retries.polls)
+            retry.backoff(self.bid.polls)
         };
         let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
@@ -264,7 +280,7 @@ impl Acquisition {
 impl Acquisition {
     /// Enqueues the call in its remote queues, or refreshes its entries. Returns false if the call cannot be notified.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        self.bid.remote.enqueue(context, &self.params, &self.queues, self.awaited_keys(), self.rounds)
+        self.bid.remote.enqueue(context, &self.params, &self.queues, self.awaited_keys(), self.bid.round_number)
     }
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.
@@ -306,7 +322,7 @@ impl Acquisition {
         key_index: usize,
         reply: &Reply,
     ) -> NextAction {
-        if round != self.rounds || !self.is_asleep() {
+        if round != self.bid.round_number || !self.is_asleep() {
             return NextAction::Wait(self.timer());
         }
 
@@ -331,7 +347,7 @@ impl Acquisition {
     /// Before its first round, it knows of neither a holder nor an outage, and neither do the calls behind it. So it
     /// only lets its process finish yielding, like a call that has no queue to try.
     fn delay_without_queue(&self, context: &EngineContext) -> Duration {
-        if self.rounds > 0 {
+        if self.bid.round_number > 0 {
             return *HEAD_CHECK_INTERVAL.end();
         }
         let yield_until = context.local_queues.time_slice(&self.queues).yield_until;
@@ -357,7 +373,7 @@ impl Acquisition {
         let expiry = context.now() + remaining + self.bid.remote.stagger_delay(context, ahead);
         self.wake_by(SleepTimer::Expiry, expiry);
 
-        if ahead == 0 && self.rounds == 0 {
+        if ahead == 0 && self.bid.round_number == 0 {
             // The node may still have the key of a process that has died, while it is free on a quorum.
             return self.schedule_retry(context, Duration::ZERO);
         }
@@ -378,7 +394,7 @@ impl Acquisition {
         // A grant to this call may have blocked the head, too. But a call for several keys may itself be the head for
         // some of them, and would notify itself endlessly.
         if (had_granted || is_stuck) && self.params.keys.single().is_some() {
-            self.bid.remote.notify_heads(context.common, &self.params, &self.queues, None);
+            self.bid.remote.notify_heads(context.common, &self.params, &self.queues);
         }
         NextAction::Wait(self.timer())
     }

@@ -36,8 +36,8 @@ pub(crate) enum Work {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct OrphanedLock {
     pub(crate) lock: ReplicatedLock,
-    /// If the lock comes from a failed or aborted round: the call and the number of that round. Late votes are still
-    /// passed on to that call.
+    /// If the lock comes from a failed or aborted round: the address of its bid and the number of that round. Late
+    /// votes are still passed on to that bid.
     pub(crate) origin_round: Option<(SlotId, u32)>,
 }
 
@@ -47,9 +47,9 @@ impl PendingWork {
         self.releases.push(OrphanedLock { lock, origin_round: None });
     }
 
-    /// Like [`Self::release`], for the lock of this `round` of `call`, which still gets the late votes.
-    pub(crate) fn release_round(&mut self, lock: ReplicatedLock, call: SlotId, round: u32) {
-        self.releases.push(OrphanedLock { lock, origin_round: Some((call, round)) });
+    /// Like [`Self::release`], for the lock of this `round` of the bid with this `address`, which still gets the late votes.
+    pub(crate) fn release_round(&mut self, lock: ReplicatedLock, address: SlotId, round: u32) {
+        self.releases.push(OrphanedLock { lock, origin_round: Some((address, round)) });
     }
 
     pub(crate) fn notify(&mut self, task: NotifyTask) {

@@ -46,7 +46,7 @@ impl Engine {
 
         for &call in &waiters {
             if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
-                acquisition.dequeue_remote(&mut self.context, call);
+                acquisition.dequeue_remote(&mut self.context);
             }
         }
         waiters
@@ -62,8 +62,9 @@ impl Engine {
     /// Passes a notification to its waiter. If that call has stopped waiting or cannot use this key, it is dequeued and
     /// the next waiter is notified instead.
     pub(super) fn on_notified(&mut self, platform: &mut dyn Platform, node: usize, waiter: WaiterId, key: Arc<str>) {
-        let call = SlotId { slot: waiter.slot(), generation: waiter.generation() };
-        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call)
+        let address = SlotId { slot: waiter.slot(), generation: waiter.generation() };
+        if let Some(call) = self.find_carrier(address)
+            && let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call)
             && let Some(action) = acquisition.on_notified(&mut self.context.for_call(call, platform), node, &key)
         {
             return self.apply_action(platform, call, action);
@@ -73,6 +74,6 @@ impl Engine {
         self.context.pending.notify(task);
 
         // The call may still be waiting for another permit, and then has to enqueue again.
-        self.step_acquisition(platform, call, Acquisition::delay_enqueue);
+        self.step_bid(platform, address, Acquisition::delay_enqueue);
     }
 }

@@ -114,7 +114,9 @@ impl Engine {
             token: lease.quorum_lease.lock().meta.tokens.map_or(0, |tokens| tokens.first),
             permit: lease.queues.permit,
         };
-        self.slots.insert(call, SlotState::Holding(lock));
+        if let Some(acquisition) = self.take_acquisition(call, SlotState::Holding(lock)) {
+            self.carriers.remove(&acquisition);
+        }
         Some(grant)
     }
 

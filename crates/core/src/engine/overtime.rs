@@ -109,21 +109,37 @@ impl Engine {
         }
     }
 
-    /// Hands the group on, if the call that has been cancelled was a delegate.
-    pub(super) fn on_overtime_cancelled(&mut self, platform: &mut dyn Platform, call: SlotId, cancelled: &Acquisition) {
-        if let Some(id) = cancelled.group()
-            && self.groups.get(id).and_then(VecDeque::front) == Some(&call)
-        {
-            self.replace_delegate(platform, id, cancelled.pace());
+    /// Hands the group on, if the call that has been cancelled was its delegate. A follower for the same keys also
+    /// inherits the attempt that is under way.
+    pub(super) fn on_overtime_cancelled(
+        &mut self,
+        platform: &mut dyn Platform,
+        call: SlotId,
+        cancelled: &mut Acquisition,
+    ) {
+        let Some(id) = cancelled.group().cloned() else { return };
+        if self.groups.get(&id).and_then(VecDeque::front) != Some(&call) {
+            return;
+        }
+
+        let Some(heir) = self.remove_delegate(&id) else { return };
+        if cancelled.has_bid_under_way(&self.context) && self.can_inherit(heir, cancelled) {
+            self.leave_bid_to(platform, cancelled, heir);
+        } else {
+            self.step_acquisition(platform, heir, |heir, context| heir.become_delegate(context, cancelled.pace()));
         }
     }
 
     /// Replaces an acquisition that has failed without a verdict by the `next` one of its call.
     fn continue_in_overtime(&mut self, call: SlotId, next: Acquisition) {
         let timer = next.timer();
-        let Some(failed) = self.end_acquisition(call, SlotState::Acquiring(next.into())) else { return };
+        let Some(mut failed) = self.take_acquisition(call, SlotState::Acquiring(next.into())) else { return };
         self.dequeue_local(call, &failed);
+        self.withdraw_bid(&mut failed);
+        self.context.local_queues.drop_refs(&failed.queues);
 
+        // The next attempt has the same address.
+        self.carriers.insert(call, &failed);
         self.timers.set(call.slot, timer);
     }
 
@@ -164,18 +180,22 @@ impl Engine {
 
     /// Removes the delegate of a group whose votes are still split, and lets the first follower take over.
     fn replace_delegate(&mut self, platform: &mut dyn Platform, id: &GroupId, pace: Pace) {
-        let Some(calls) = self.groups.get_mut(id) else { return };
-        calls.pop_front();
-
-        while let Some(&call) = calls.front() {
-            if matches!(self.slots.get(call), Some(SlotState::Acquiring(_))) {
-                return self.step_acquisition(platform, call, |acquisition, context| {
-                    acquisition.become_delegate(context, pace)
-                });
-            }
-            calls.pop_front();
+        if let Some(call) = self.remove_delegate(id) {
+            self.step_acquisition(platform, call, |acquisition, context| acquisition.become_delegate(context, pace));
         }
-        self.groups.remove(id);
+    }
+
+    /// Removes the delegate of a group, and returns the first follower. Without one, the group ends.
+    fn remove_delegate(&mut self, id: &GroupId) -> Option<SlotId> {
+        let calls = self.groups.get_mut(id)?;
+        calls.pop_front();
+        while calls.pop_front_if(|call| !matches!(self.slots.get(*call), Some(SlotState::Acquiring(_)))).is_some() {}
+
+        let next = calls.front().copied();
+        if next.is_none() {
+            self.groups.remove(id);
+        }
+        next
     }
 
     /// Ends a group whose delegate's attempt was no split vote. The remaining followers make attempts of their own.

@@ -5,6 +5,7 @@
 
 use crate::acquire::Acquisition;
 use crate::context::pending::Work;
+use crate::engine::inheritance::Carriers;
 use crate::engine::{Engine, SlotState};
 use crate::held::release::Release;
 use crate::platform::Platform;
@@ -34,8 +35,8 @@ impl Engine {
 
             if let Some(call) = self.runnable.pop() {
                 self.start_or_enqueue(platform, call);
-            } else if let Some(call) = self.next_admitted() {
-                self.begin_admitted_round(platform, call);
+            } else if let Some(address) = self.next_admitted() {
+                self.begin_admitted_round(platform, address);
             } else {
                 return;
             }
@@ -91,24 +92,21 @@ impl Engine {
 
     /// Returns whether the call may begin this round now. Otherwise the call is queued for admission, where `deadline`
     /// is its priority.
-    pub(super) fn try_admit(&mut self, call: SlotId, round: u32, deadline: Instant) -> bool {
-        let slots = &self.slots;
-        self.context
-            .admission
-            .try_admit(self.context.redlock.now, (call, round), deadline, |round| is_round_active(slots, round))
+    pub(super) fn try_admit(&mut self, round: RoundId, deadline: Instant) -> bool {
+        let is_active = |round| is_round_active(&self.slots, &self.carriers, round);
+        self.context.admission.try_admit(self.context.redlock.now, round, deadline, is_active)
     }
 
     fn next_admitted(&mut self) -> Option<SlotId> {
-        let slots = &self.slots;
-        self.context.admission.admit_next(|round| is_round_active(slots, round))
+        self.context.admission.admit_next(|round| is_round_active(&self.slots, &self.carriers, round))
     }
 
-    /// Begins the round of a call that has been admitted, unless the call has stopped waiting for admission.
-    fn begin_admitted_round(&mut self, platform: &mut dyn Platform, call: SlotId) {
-        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+    /// Begins the round of a bid that has been admitted, unless it has stopped waiting for admission.
+    fn begin_admitted_round(&mut self, platform: &mut dyn Platform, address: SlotId) {
+        let Some((call, acquisition)) = self.carriers.find(&self.slots, address) else { return };
 
         if acquisition.is_awaiting_admission() {
-            self.context.admission.on_round_begun((call, acquisition.rounds + 1));
+            self.context.admission.on_round_begun((address, acquisition.bid.round_number + 1));
             self.begin_round(platform, call);
         }
     }
@@ -116,7 +114,7 @@ impl Engine {
     /// Begins an admitted round. Its requests directly follow the release of the keys that the call has kept.
     pub(super) fn begin_round(&mut self, platform: &mut dyn Platform, call: SlotId) {
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
-            acquisition.free_keys_for_round(&mut self.context, call);
+            acquisition.free_keys_for_round(&mut self.context);
         }
         while let Some(orphan) = self.context.pending.next_release() {
             self.begin_release(Release::new(orphan));
@@ -161,6 +159,6 @@ impl Engine {
 }
 
 /// Whether a round counts against the admission window: it is in flight, or JavaScript has not accepted its grant yet.
-fn is_round_active(slots: &Slab<SlotState>, (call, round): RoundId) -> bool {
-    matches!(slots.get(call), Some(SlotState::Acquiring(acquisition)) if acquisition.is_round_active(round))
+fn is_round_active(slots: &Slab<SlotState>, carriers: &Carriers, (address, round): RoundId) -> bool {
+    carriers.find(slots, address).is_some_and(|(_, acquisition)| acquisition.is_round_active(round))
 }

@@ -367,7 +367,7 @@ impl LocalLease {
     /// - With fencing, the lease's range has a token left.
     pub(crate) fn can_hand_over_to(&self, next: &AcquireParams, context: &EngineContext) -> bool {
         let lock = self.quorum_lease.lock();
-        let min_validity = if next.renew { next.ttl / 2 } else { next.ttl / 10 * 9 };
+        let min_validity = next.min_validity_of_used_lock();
 
         let lasts_long_enough = lock.quorum_valid_until.saturating_duration_since(context.now()) >= min_validity;
         let expires_in_time = lock.max_expiry <= context.now() + next.ttl;
@@ -382,7 +382,7 @@ impl LocalLease {
         debug_assert!(!self.is_lost() && !self.is_held_for_ttl(), "a finished lease is never handed over");
 
         let call = context.call;
-        next.on_granted(context.common, call, self.quorum_lease.lock().slot);
+        next.on_granted(context.common, self.quorum_lease.lock().slot);
         next.queues.permit = self.queues.permit;
         next.bid.keys = self.quorum_lease.lock().keys.clone();
 

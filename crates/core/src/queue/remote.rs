@@ -54,7 +54,8 @@ const EVICTION_TIMEOUT_RTTS: u32 = 4;
 /// would find the key taken by its own failed round.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct PendingEnqueue {
-    pub(crate) call: SlotId,
+    /// The address of the waiter's bid, which gets the reply.
+    pub(crate) address: SlotId,
     pub(crate) node: usize,
     pub(crate) waiter: WaiterId,
     /// The key, or the keys of all permits of a semaphore.
@@ -73,7 +74,7 @@ impl PendingEnqueue {
         let waited_us = self.waited.as_micros() as u64;
         let command = Command::Enqueue { waiter: self.waiter, waited_us, shared: self.shared };
         let kind = RequestKind::Enqueue { round: self.round, key_index: self.key_index as u8 };
-        context.send_control(self.node, self.call, kind, command, &self.keys);
+        context.send_control(self.node, self.address, kind, command, &self.keys);
     }
 }
 

@@ -43,6 +43,7 @@ impl Model {
         let entry = self.waiting.remove(index);
         let mut next = Vec::new();
         self.queues.remove(entry.key, &entry.handle, None, &mut next);
+        self.queues.drop_refs(&entry.handle);
         self.woken.extend(next);
     }
 

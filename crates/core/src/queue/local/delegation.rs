@@ -57,6 +57,15 @@ impl LocalQueues {
         }
     }
 
+    /// A call that has inherited a bid follows nobody, and becomes the delegate if there is none.
+    pub(crate) fn take_over_delegation(&mut self, call: SlotId, handle: &QueueHandle) {
+        let order = self.order(call);
+        if let Some(queue) = self.delegation_queue(handle) {
+            queue.followers.remove(&order);
+            queue.delegate.get_or_insert(call);
+        }
+    }
+
     pub(crate) fn is_delegate(&self, call: SlotId, handle: &QueueHandle) -> bool {
         handle.ids().any(|id| self.queues[id].delegate == Some(call))
     }

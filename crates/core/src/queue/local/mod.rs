@@ -120,7 +120,7 @@ impl QueueHandle {
 /// Every call gets a [`QueueHandle`] from [`add_ref`](Self::add_ref), and a blocking call then waits with
 /// [`push_back`](Self::push_back). [`on_acquired`](Self::on_acquired) turns the call into a holder. The call gives its
 /// reference back exactly once: with [`on_released`](Self::on_released) or [`on_handed_over`](Self::on_handed_over) if
-/// it holds the lock, and with [`remove`](Self::remove) if it does not.
+/// it holds the lock, and with [`drop_refs`](Self::drop_refs) if it does not.
 ///
 /// The queues never start a waiter themselves. Instead, each method that can make waiters eligible adds them to
 /// `runnable`. That list may also contain waiters that have started already, or are not eligible for another of their
@@ -249,7 +249,8 @@ impl LocalQueues {
         })
     }
 
-    /// Removes a call that has ended without a lock. If it was eligible, its successors inherit its `failed_round`.
+    /// Removes a waiter that has ended without a lock. If it was eligible, its successors inherit its `failed_round`.
+    /// The call keeps its references until [`drop_refs`](Self::drop_refs).
     pub(crate) fn remove(
         &mut self,
         call: SlotId,
@@ -268,8 +269,18 @@ impl LocalQueues {
                 queue.failed_round = failed_round.cloned().or(queue.failed_round.take());
                 runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
             }
+        }
+    }
+
+    pub(crate) fn drop_refs(&mut self, handle: &QueueHandle) {
+        for id in handle.ids() {
             self.drop_ref(id);
         }
+    }
+
+    /// A number that is smaller for the waiters that go first.
+    pub(crate) fn arrival(&self, call: SlotId) -> u64 {
+        self.order(call).arrival()
     }
 
     /// Makes the call a holder, after a round or a handover, and applies `update_time_slice` to each of its keys. The

@@ -88,6 +88,13 @@ impl LocalQueues {
         Some((chosen, Keys::One(queue.permits[chosen].key.clone())))
     }
 
+    /// Reserves the permit of a round that the call has inherited, unless that permit has been handed over meanwhile.
+    pub(crate) fn take_over_reservation(&mut self, call: SlotId, handle: &QueueHandle) {
+        for id in handle.ids().filter(|_| handle.mode.is_semaphore()) {
+            self.queues[id].permits[handle.permit].owner.get_or_insert(call);
+        }
+    }
+
     /// Cancels the call's reservation, if it has one, so that another call of this process can request the permit.
     pub(crate) fn unreserve_permit(&mut self, call: SlotId, handle: &QueueHandle) {
         for id in handle.ids() {
