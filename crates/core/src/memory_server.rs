@@ -476,7 +476,7 @@ impl MemoryServer {
         let intent = if shared { self.locks.get(&*format!("{key}{INTENT_SUFFIX}")) } else { None };
         let intent_expiry = intent.and_then(|intent| intent.expiry);
         let mut unserved_ahead = ahead;
-        let is_available = |key: &str| match self.locks.get(key) {
+        let mut is_available = |key: &str| match self.locks.get(key) {
             None if unserved_ahead == 0 => true,
             None => {
                 unserved_ahead -= 1;
@@ -484,12 +484,13 @@ impl MemoryServer {
             }
             Some(entry) => shared && intent_expiry.is_none() && matches!(entry.value, StoredValue::Shared(_)),
         };
-        let free_permit = request.keys.iter().position(is_available);
+        let free_permits =
+            request.keys.iter().enumerate().filter(|(_, key)| is_available(key)).map(|(permit, _)| permit);
+        let free_permits = free_permits.collect();
 
         let expiry = intent_expiry.or_else(|| request.keys.iter().filter_map(|key| self.locks.get(key)?.expiry).min());
         let remaining = expiry.map_or(Duration::MAX, |expiry| time_until(now_us, expiry));
-        let remaining = if free_permit.is_some() { Duration::ZERO } else { remaining };
-        Reply::Enqueued(QueueStatus { ahead: u32::try_from(ahead).unwrap_or(u32::MAX), free_permit, remaining })
+        Reply::Enqueued(QueueStatus { ahead: u32::try_from(ahead).unwrap_or(u32::MAX), free_permits, remaining })
     }
 
     /// Removes the waiter, and like Redis deletes the queue once it is empty.

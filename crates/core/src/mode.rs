@@ -47,3 +47,41 @@ impl LockMode {
         matches!(self, Self::Semaphore(_))
     }
 }
+
+/// A set of the permits of one key, by their indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct PermitMask(u128);
+
+const _: () = assert!(MAX_PERMITS <= u128::BITS as usize);
+
+impl PermitMask {
+    /// The permits in ascending order.
+    pub(crate) fn iter(self) -> impl Iterator<Item = usize> + Clone {
+        let mut rest = self.0;
+        core::iter::from_fn(move || {
+            let permit = (rest != 0).then(|| rest.trailing_zeros() as usize)?;
+            rest &= rest - 1; // clears the lowest set bit
+            Some(permit)
+        })
+    }
+
+    pub(crate) fn len(self) -> usize {
+        self.0.count_ones() as usize
+    }
+
+    pub(crate) fn insert(&mut self, permit: usize) {
+        self.0 |= 1 << permit;
+    }
+
+    pub(crate) fn pop_first(&mut self) -> Option<usize> {
+        let permit = self.iter().next()?;
+        self.0 &= !(1 << permit);
+        Some(permit)
+    }
+}
+
+impl FromIterator<usize> for PermitMask {
+    fn from_iter<T: IntoIterator<Item = usize>>(permits: T) -> Self {
+        Self(permits.into_iter().fold(0, |bits, permit| bits | 1 << permit))
+    }
+}

@@ -14,6 +14,7 @@ use crate::fencing::TokenRange;
 use crate::id::{ClientId, LockId, WaiterId, is_same_holder};
 use crate::keys::{KeyMask, Keys};
 use crate::membership::record::MembershipRecord;
+use crate::mode::PermitMask;
 use crate::prelude::*;
 
 /// Routes a reply back to the part of the engine that sent the request.
@@ -441,9 +442,9 @@ impl Vote {
 pub struct QueueStatus {
     /// The number of entries ahead of the waiter. This can include a holder that stays enqueued until it releases.
     pub ahead: u32,
-    /// The index of a key that remains free for the waiter after each waiter ahead has taken one, or that it may share
-    /// now. `None` if the waiter has to wait.
-    pub free_permit: Option<usize>,
+    /// The indexes of the keys that remain free after each waiter ahead has taken one, or of the key that the waiter
+    /// may share now. Empty if the waiter has to wait.
+    pub free_permits: PermitMask,
     /// The time until the first of the keys expires, or until the intent lock does if that blocks the waiter.
     pub remaining: Duration,
 }

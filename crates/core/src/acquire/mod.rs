@@ -40,9 +40,9 @@
 //!   connections, as [`deadlines`] explains.
 //! - A call for *several keys* waits in the local queue of each key, and requests all keys in the same round. While
 //!   one key blocks it, [`backfill`] decides whether it keeps the others or lets later calls have them.
-//! - *[Shared](shared)* calls at the head of a local queue all run their rounds at once. When one of them is refused,
-//!   it becomes the *delegate*, which waits in the remote queue on behalf of the others, its *followers*. The
-//!   [`intent`] lock keeps shared holders from starving an exclusive waiter.
+//! - *Shared* calls at the head of a local queue all run their rounds at once, and so do those for a semaphore. When one
+//!   of them is refused, it becomes the *delegate*, which waits in the remote queue on behalf of each [`follower`].
+//! - The [`intent`] lock keeps shared holders from starving an exclusive waiter.
 //! - A call for a *semaphore* first chooses the [`permit`] that its round requests.
 //! - A call with a [`ticket`] takes its key over from that ticket, and spends its whole wait in overtime.
 //! - With [`fencing`], a round succeeds only once a quorum has also recorded its tokens.
@@ -53,13 +53,13 @@ pub(crate) mod bid;
 mod deadlines;
 pub(crate) mod failure;
 mod fencing;
+mod follower;
 mod grant;
 mod holders;
 mod intent;
 pub(crate) mod overtime;
 mod permit;
 mod remote_wait;
-mod shared;
 mod split_vote;
 mod ticket;
 mod verdict;
@@ -122,7 +122,7 @@ pub(crate) enum NextAction {
 ///    └─────────────────────── JavaScript runs again ─────────────────────── Suspended
 /// ```
 ///
-/// The diagram shows the common transitions. In addition, a handover leads directly to `Granted`, a shared waiter
+/// The diagram shows the common transitions. In addition, a handover leads directly to `Granted`, a waiter
 /// returns to `QueuedLocally` to follow a delegate, and a round that has lost its connections leads back to
 /// `AwaitingConnection`. A call in [`overtime`] is `BackingOff` between its attempts, or `Following`.
 #[derive(Clone, Debug, Hash)]
@@ -184,7 +184,7 @@ pub(crate) struct Acquisition {
 
     retries: Retries,
     acceptance: Acceptance,
-    /// The call is a shared waiter that has been waiting behind the delegate of its local queue.
+    /// The call has been waiting behind the delegate of its local queue.
     is_follower: bool,
     /// `None` until the call goes into overtime.
     overtime: Option<OvertimeProgress>,
@@ -286,7 +286,7 @@ impl Acquisition {
             return if self.bid.last_failed_round.is_some() { self.fail(context.common) } else { NextAction::GiveUp };
         }
 
-        self.start_shared(context)
+        self.stay_behind_local_call(context)
             .or_else(|| self.let_other_processes_go_first(context))
             .unwrap_or_else(|| self.await_connections(context))
     }
@@ -314,6 +314,9 @@ impl Acquisition {
         }
 
         let has_waited_remotely = self.stop_following(context);
+        if self.claim_free_permit(context.common) {
+            return None;
+        }
         let yield_until = time_slice.yield_until.filter(|until| context.now() < *until && *until < wait_end);
 
         // A call that is about to yield to processes that poll may as well find out whether they still have to.

@@ -10,12 +10,15 @@
 //! 1. **It guesses.** The first round requests a random permit that no other call of this process uses, and reserves
 //!    that permit in the local queue for the duration of the round. While most permits are free, this usually succeeds.
 //! 2. **If the guess was wrong, the remote queue names a permit.** All permits of a key share one queue. Its node
-//!    checks every permit when the call enqueues itself, and replies with a free one if any is left over after the
+//!    checks every permit when the call enqueues itself, and replies with the free ones that are left over after the
 //!    waiters ahead. Otherwise the call sleeps, and the notification later names the permit that has been released.
 //! 3. **Without a remote queue, it scans.** A call that is non-blocking, or has to poll, reads all permits from the
 //!    nodes after a failed round, and retries at once with one that nobody holds. A polling call does so once for each
 //!    poll. A non-blocking call gets no other chance, so it goes on until it has seen every permit taken. If it has
 //!    [overtime](super::overtime), it only tries each free permit once, and leaves the rest to the backoff there.
+//!
+//! Only one waiter of a process takes steps 2 and 3, as the delegate of the others. If it hears of more free permits than
+//! it needs, its followers request them in the same round trip.
 //!
 //! What steps 2 and 3 find is only a *hint*, because another process may take the permit first. The round decides.
 
@@ -23,9 +26,11 @@ use super::{Acquisition, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 use crate::keys::Keys;
+use crate::mode::PermitMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
 use crate::queue::local::QueueHandle;
+use crate::queue::remote::queue_node;
 
 /// How often a call without overtime retries with the same free permit. Once is not enough, because the votes may be split
 /// between several calls, which then all give the permit back.
@@ -208,6 +213,72 @@ impl Acquisition {
         };
         self.bid.keys = key;
         None
+    }
+
+    /// Whether the call is for a semaphore, and knows of a free permit. It takes one that its delegate has to spare.
+    pub(super) fn claim_free_permit(&mut self, context: &mut EngineContext) -> bool {
+        if !self.params.mode.is_semaphore() {
+            return false;
+        }
+
+        let hint = &mut self.bid.permits.hint;
+        *hint = hint.or_else(|| context.local_queues.take_spare_permit(&self.queues));
+        hint.is_some()
+    }
+
+    /// Chooses the call's permit among those that a remote queue has reported as `free`, with `ahead` waiters before
+    /// the call. Returns the permit, and the share of the others that the call's followers may request.
+    ///
+    /// Each of those waiters may have followers too, so the share is one part in `ahead + 1`. It begins at a random
+    /// permit, so that the shares of different processes overlap little.
+    pub(super) fn divide_free_permits(
+        &self,
+        context: &mut CallContext<'_>,
+        free: PermitMask,
+        ahead: u32,
+    ) -> Option<(usize, PermitMask)> {
+        let local_queues = &context.common.local_queues;
+        let is_usable =
+            |permit: &usize| !self.params.mode.is_semaphore() || !local_queues.is_permit_used(&self.queues, *permit);
+        let mut others: PermitMask = free.iter().filter(is_usable).collect();
+        let own = others.pop_first()?;
+
+        let share = others.len() / (ahead as usize + 1);
+        let start = if share == 0 { 0 } else { context.platform.random_u64() as usize % others.len() };
+        Some((own, others.iter().cycle().skip(start).take(share).collect()))
+    }
+
+    /// Lets the followers request these permits, in place of any that the call has reported before.
+    pub(super) fn share_permits(&self, context: &mut EngineContext, permits: PermitMask) {
+        if self.params.mode.is_semaphore() {
+            let followers = context.local_queues.set_spare_permits(&self.queues, permits);
+            context.pending.wake(followers);
+        }
+    }
+
+    /// Lets the followers request the permits that the scan has found free, except for the call's own choice.
+    pub(super) fn share_scanned_permits(&self, context: &mut EngineContext) {
+        let search = &self.bid.permits;
+        let is_spare = |permit: &usize| {
+            search.hint != Some(*permit) && search.availability(context, &self.queues, *permit) == Availability::Free
+        };
+        let permits = (0..self.params.mode.permit_count()).filter(is_spare).collect();
+        self.share_permits(context, permits);
+    }
+
+    /// Lets a follower request a permit of which the call has been notified, but which it does not need. Releases in a
+    /// row all notify the same head.
+    pub(super) fn share_notified_permit(&self, context: &mut EngineContext, node: usize, permit: usize) {
+        let is_spare = self.params.mode.is_semaphore() && !context.local_queues.is_permit_used(&self.queues, permit);
+        if is_spare && self.has_queue_on(context, node) {
+            let follower = context.local_queues.add_spare_permit(&self.queues, permit);
+            context.pending.wake(follower);
+        }
+    }
+
+    /// Whether the waiters of other processes are on this node too. On any other, the call may only seem to be next.
+    pub(super) fn has_queue_on(&self, context: &EngineContext, node: usize) -> bool {
+        self.params.keys.single().is_some_and(|key| queue_node(context.nodes(), key) == Some(node))
     }
 
     /// After a failed round, returns whether the call reads all permits of a semaphore.

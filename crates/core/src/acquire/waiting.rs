@@ -239,6 +239,9 @@ impl Acquisition {
         if !has_picked {
             return None;
         }
+        if self.is_blocking() {
+            self.share_scanned_permits(context.common);
+        }
 
         self.deadlines.allow_another_round();
         Some(self.request_admission())
@@ -326,7 +329,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
-        let Reply::Enqueued(QueueStatus { ahead, free_permit, remaining }) = *reply else {
+        let Reply::Enqueued(QueueStatus { ahead, free_permits, remaining }) = *reply else {
             self.bid.remote.on_enqueue_failed(context.common, node, reply);
             return self.schedule_retry(context, self.delay_without_queue(context.common));
         };
@@ -334,7 +337,13 @@ impl Acquisition {
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
         let had_granted = self.bid.round.tally().votes().get(node).is_some_and(|vote| vote.granted.contains(key_index));
-        let Some(permit) = free_permit else { return self.wait_in_queue(context, ahead, remaining, had_granted) };
+        let Some((permit, share)) = self.divide_free_permits(context, free_permits, ahead) else {
+            return self.wait_in_queue(context, ahead, remaining, had_granted);
+        };
+        // After such a grant, the other permits may be just as little free as that one was.
+        if !had_granted && self.has_queue_on(context.common, node) {
+            self.share_permits(context.common, share);
+        }
 
         log_call!(context.call, &self.params.keys, WokenByFreeKey);
         self.bid.permits.set_hint(permit);
@@ -407,6 +416,7 @@ impl Acquisition {
             return None;
         }
         if !self.is_asleep() {
+            self.share_notified_permit(context.common, node, permit);
             return Some(NextAction::Wait(self.timer()));
         }
 

@@ -7,6 +7,7 @@
 //! 3. Enqueues, in the order in which they were asked for.
 //! 4. The removal of entries that those enqueues replace. Any earlier, the node would notify the waiter behind the
 //!    entry.
+//! 5. The followers for which their delegate has found permits.
 
 use alloc::collections::VecDeque;
 
@@ -21,6 +22,8 @@ pub(crate) struct PendingWork {
     notifications: Vec<NotifyTask>,
     enqueues: VecDeque<PendingEnqueue>,
     replaced_entries: Vec<NotifyTask>,
+    /// The followers that may go on, in their order.
+    followers: Vec<SlotId>,
     /// How many releases of tickets have begun, and not ended yet.
     ticket_release_count: usize,
 }
@@ -30,6 +33,7 @@ pub(crate) enum Work {
     Release(OrphanedLock),
     Notify(NotifyTask),
     Enqueue(PendingEnqueue),
+    Wake(SlotId),
 }
 
 /// A lock that no call wants any more, but whose keys the nodes may still have.
@@ -65,6 +69,11 @@ impl PendingWork {
         self.replaced_entries.push(task);
     }
 
+    /// Asks for these followers to be started.
+    pub(crate) fn wake(&mut self, followers: impl IntoIterator<Item = SlotId>) {
+        self.followers.extend(followers);
+    }
+
     /// Takes the work that has to be done first.
     pub(crate) fn next(&mut self) -> Option<Work> {
         self.next_release()
@@ -72,6 +81,7 @@ impl PendingWork {
             .or_else(|| self.notifications.pop().map(Work::Notify))
             .or_else(|| self.enqueues.pop_front().map(Work::Enqueue))
             .or_else(|| self.replaced_entries.pop().map(Work::Notify))
+            .or_else(|| self.followers.pop().map(Work::Wake))
     }
 
     /// Takes a release. Those come first, so they may be begun ahead of the other work.

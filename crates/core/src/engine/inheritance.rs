@@ -60,7 +60,7 @@ impl Engine {
     /// Leaves the bid of a waiter that has just left its local queues to the next one, if that can use it.
     ///
     /// `first_woken` is the length that `runnable` had before the waiter left. The calls from there on would now begin
-    /// bids of their own, so an inheritance changes nobody's turn.
+    /// bids of their own, and the first follower would be next, so an inheritance changes nobody's turn.
     pub(super) fn leave_bid_to_waiter(
         &mut self,
         platform: &mut dyn Platform,
@@ -71,7 +71,8 @@ impl Engine {
             return;
         }
 
-        let candidates = self.runnable[first_woken..].iter().copied();
+        let follower = self.context.local_queues.first_follower(&waiter.queues);
+        let candidates = self.runnable[first_woken..].iter().copied().chain(follower);
         let heirs = candidates.filter(|call| self.can_inherit(*call, waiter));
         let Some(heir) = heirs.min_by_key(|call| self.context.local_queues.arrival(*call)) else { return };
 

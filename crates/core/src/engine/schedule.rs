@@ -30,6 +30,7 @@ impl Engine {
                     Work::Release(orphan) => self.begin_release(Release::new(orphan)),
                     Work::Notify(task) => self.start_notify_task(task),
                     Work::Enqueue(enqueue) => enqueue.send(&mut self.context.redlock),
+                    Work::Wake(call) => self.runnable.push(call),
                 }
             }
 
@@ -55,6 +56,12 @@ impl Engine {
         self.update_backfill(call);
 
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        // A semaphore's waiters are runnable after each grant and release, which must not cost a request each time.
+        let has_nothing_to_send =
+            !acquisition.is_asleep() || (acquisition.params.mode.is_semaphore() && acquisition.is_queued_remotely());
+        if has_nothing_to_send && !acquisition.is_queued_locally() {
+            return;
+        }
         if !self.context.local_queues.is_eligible(call, &acquisition.queues) {
             return;
         }

@@ -242,19 +242,21 @@ mod tests {
     }
 
     #[test]
-    fn an_enqueue_reports_the_waiters_ahead_and_the_free_permit() {
+    fn an_enqueue_reports_the_waiters_ahead_and_the_free_permits() {
         let permits = Keys::many(vec!["k".into(), "k:quorlock:permit:1".into()]);
         let group = [request(Command::Enqueue { waiter: WAITER, waited_us: 0, shared: false }, permits)];
         let decode_status = |numbers: &[i64]| {
             let values = [Value::Array(numbers.iter().copied().map(Value::Int).collect())];
             decode_replies(&group, BY_HASH, &values).unwrap().remove(0)
         };
-        let enqueued = |free_permit, remaining| Reply::Enqueued(QueueStatus { ahead: 3, free_permit, remaining });
-        assert_eq!(decode_status(&[3, 2, 0]), enqueued(Some(1), Duration::ZERO));
-        assert_eq!(decode_status(&[3, 0, 70]), enqueued(None, Duration::from_millis(70)));
-        assert_eq!(decode_status(&[3, 0, -1]), enqueued(None, Duration::MAX));
+        let enqueued = |free_permits: &[usize], remaining| {
+            Reply::Enqueued(QueueStatus { ahead: 3, free_permits: free_permits.iter().copied().collect(), remaining })
+        };
+        assert_eq!(decode_status(&[3, -1, 0, 1]), enqueued(&[0, 1], Duration::MAX));
+        assert_eq!(decode_status(&[3, 70, 1]), enqueued(&[1], Duration::from_millis(70)));
+        assert_eq!(decode_status(&[3, 70]), enqueued(&[], Duration::from_millis(70)));
 
-        for invalid in [&[-1, 0, 0][..], &[3, 3, 0], &[3, -1, 0], &[3, 0]] {
+        for invalid in [&[-1, 0][..], &[3, 0, 2], &[3, 0, -1], &[3]] {
             assert!(
                 matches!(
                     decode_status(invalid),

@@ -2,11 +2,11 @@
 --
 -- KEYS   the queue; the intent lock; then the lock, or all permits of a semaphore
 -- ARGV   the waiter id; how long the waiter has waited, in us; 1 for shared mode, otherwise 0
--- Reply  an array of three integers:
+-- Reply  an array of integers:
 --        the number of waiters ahead of this one;
---        the permit that is free for this waiter, counted from 1, or 0 if there is none;
---        without such a permit, the ms until the first key expires or, if the intent lock blocks the waiter, until
---        that does; -1 if no expiry is known
+--        the ms until the first key expires or, if the intent lock blocks the waiter, until that does; -1 if no expiry
+--        is known;
+--        then the index of each permit that is free for this waiter
 
 local QUEUE_TTL_MS = 60000
 
@@ -23,17 +23,19 @@ local intent_ttl_ms = wants_shared and redis.call('PTTL', KEYS[2]) or -2
 
 -- Free permits go to the waiters in queue order. But a shared waiter may acquire a lock that is held in shared mode
 -- from any position, unless there is an intent lock.
-local unserved_ahead = ahead
+local reply, unserved_ahead = {ahead, -1}, ahead
 for i = 3, #KEYS do
   local ttl_ms = redis.call('PTTL', KEYS[i])
   local may_share = wants_shared and intent_ttl_ms == -2 and is_shared(redis.pcall('GET', KEYS[i]))
 
   if may_share or ttl_ms == -2 and unserved_ahead == 0 then
-    return {ahead, i - 2, 0}
+    reply[#reply + 1] = i - 3
   elseif ttl_ms == -2 then
     unserved_ahead = unserved_ahead - 1
-  elseif ttl_ms ~= -1 and (min_ttl_ms == -1 or ttl_ms < min_ttl_ms) then
+  end
+  if ttl_ms >= 0 and (min_ttl_ms == -1 or ttl_ms < min_ttl_ms) then
     min_ttl_ms = ttl_ms
   end
 end
-return {ahead, 0, intent_ttl_ms == -2 and min_ttl_ms or intent_ttl_ms}
+reply[2] = intent_ttl_ms == -2 and min_ttl_ms or intent_ttl_ms
+return reply

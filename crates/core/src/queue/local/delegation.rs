@@ -1,15 +1,47 @@
-//! Delegation among the shared waiters for a single key. While another process holds the key, one of them waits on
-//! behalf of all. Otherwise each would enter the remote queue, poll it and be notified, and thousands of them would
-//! overload the nodes and their own process.
+//! Delegation among the waiters that could hold a key together: its readers, or the calls for its semaphore.
+//!
+//! While the key is free, all eligible waiters run their rounds at once. But when one of them has to wait for another
+//! process, it becomes the *delegate*, which waits on behalf of all. The others *follow* it, and send nothing. Otherwise
+//! each would enter the remote queue, poll it and be notified, and a busy key would cost the nodes more with every call
+//! that waits for it.
+//!
+//! - Readers all go on when their delegate has got the lock.
+//! - The followers of a semaphore go on one for each free permit that the delegate hears of, beside the one that it
+//!   takes itself. When the delegate has its permit, the first follower takes its role, at the back of the remote queue.
+//!
+//! Exclusive calls need none of this, because only the head of their queue is eligible.
+
+use alloc::collections::BTreeMap;
 
 use super::order::WaiterOrder;
 use super::{LocalQueue, LocalQueues, QueueHandle, QueueIds};
+use crate::mode::PermitMask;
 use crate::prelude::*;
 use crate::slab::SlotId;
 
+/// The delegate of one lock mode, and its followers. Semaphores with different limits count as different modes, because
+/// a delegate only hears of the permits within its own.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Delegation {
+    pub(super) delegate: SlotId,
+    followers: BTreeMap<WaiterOrder, SlotId>,
+    /// The permits that the delegate has last heard are free, and that no other waiter has gone for yet.
+    spare_permits: PermitMask,
+}
+
+impl Delegation {
+    fn new(delegate: SlotId) -> Self {
+        Self { delegate, followers: BTreeMap::new(), spare_permits: PermitMask::default() }
+    }
+}
+
 impl LocalQueue {
-    /// Ends a waiter's role as a follower or as the delegate, if it has one. If the delegate has got the lock, all its
-    /// followers become runnable. If it has given up, the first follower becomes runnable as the new delegate.
+    pub(super) fn is_follower(&self, order: WaiterOrder) -> bool {
+        self.delegations.get(&order.mode()).is_some_and(|delegation| delegation.followers.contains_key(&order))
+    }
+
+    /// Ends a waiter's role as a follower or as the delegate, if it has one. If a reader has got the lock as the
+    /// delegate, all its followers become runnable. Otherwise the first follower does, as the new delegate.
     pub(super) fn end_delegation(
         &mut self,
         order: WaiterOrder,
@@ -17,64 +49,91 @@ impl LocalQueue {
         has_lock: bool,
         runnable: &mut Vec<SlotId>,
     ) {
-        debug_assert!(self.delegate.is_some() || self.followers.is_empty(), "followers need a delegate to wake them");
-
-        if self.followers.get(&order) == Some(&call) {
-            self.followers.remove(&order);
+        let Some(delegation) = self.delegations.get_mut(&order.mode()) else { return };
+        if delegation.followers.get(&order) == Some(&call) {
+            delegation.followers.remove(&order);
         }
-        if self.delegate != Some(call) {
+        if delegation.delegate != call {
             return;
         }
 
-        if has_lock {
-            self.delegate = None;
+        if has_lock && order.mode().is_shared() {
             // The engine takes calls from the end of `runnable`.
-            runnable.extend(core::mem::take(&mut self.followers).into_values().rev());
-        } else {
-            self.delegate = self.followers.pop_first().map(|(_, follower)| follower);
-            runnable.extend(self.delegate);
+            runnable.extend(delegation.followers.values().rev());
+        } else if let Some((_, follower)) = delegation.followers.pop_first() {
+            delegation.delegate = follower;
+            return runnable.push(follower);
         }
+        self.delegations.remove(&order.mode());
     }
 }
 
 impl LocalQueues {
-    /// Makes the call a follower if another call is the delegate of its queue, and returns whether it did.
+    /// Makes the call a follower if another call is the delegate for its mode, and returns whether it did.
     pub(crate) fn follow_delegate(&mut self, call: SlotId, handle: &QueueHandle) -> bool {
         let order = self.order(call);
-        let Some(queue) = self.delegation_queue(handle) else { return false };
-
-        let has_other_delegate = queue.delegate.is_some_and(|delegate| delegate != call);
-        if has_other_delegate {
-            queue.followers.insert(order, call);
-        }
-        has_other_delegate
+        let delegation = self.delegation_mut(handle).filter(|delegation| delegation.delegate != call);
+        delegation.map(|delegation| delegation.followers.insert(order, call)).is_some()
     }
 
-    /// Makes a call that has to wait for another process the delegate, unless its queue has one already.
+    /// Makes a call that has to wait for another process the delegate, unless its mode has one already.
     pub(crate) fn offer_delegate(&mut self, call: SlotId, handle: &QueueHandle) {
-        if let Some(queue) = self.delegation_queue(handle) {
-            queue.delegate.get_or_insert(call);
+        if let Some(id) = delegation_queue(handle) {
+            self.queues[id].delegations.entry(handle.mode).or_insert_with(|| Delegation::new(call));
         }
     }
 
     /// A call that has inherited a bid follows nobody, and becomes the delegate if there is none.
     pub(crate) fn take_over_delegation(&mut self, call: SlotId, handle: &QueueHandle) {
         let order = self.order(call);
-        if let Some(queue) = self.delegation_queue(handle) {
-            queue.followers.remove(&order);
-            queue.delegate.get_or_insert(call);
+        self.offer_delegate(call, handle);
+        if let Some(delegation) = self.delegation_mut(handle) {
+            delegation.followers.remove(&order);
         }
     }
 
     pub(crate) fn is_delegate(&self, call: SlotId, handle: &QueueHandle) -> bool {
-        handle.ids().any(|id| self.queues[id].delegate == Some(call))
+        self.delegation(handle).is_some_and(|delegation| delegation.delegate == call)
     }
 
-    /// The call's queue if it takes part in delegation, which only shared calls for a single key do.
-    fn delegation_queue(&mut self, handle: &QueueHandle) -> Option<&mut LocalQueue> {
-        match handle.ids {
-            QueueIds::One([id]) if handle.mode.is_shared() => Some(&mut self.queues[id]),
-            _ => None,
-        }
+    pub(crate) fn first_follower(&self, handle: &QueueHandle) -> Option<SlotId> {
+        self.delegation(handle)?.followers.values().next().copied()
+    }
+
+    /// Replaces the spare permits of a semaphore. Returns one follower for each of them, which is to be started.
+    pub(crate) fn set_spare_permits(&mut self, handle: &QueueHandle, permits: PermitMask) -> Vec<SlotId> {
+        let Some(delegation) = self.delegation_mut(handle) else { return Vec::new() };
+        delegation.spare_permits = permits;
+        permits.iter().map_while(|_| delegation.followers.pop_first()).map(|(_, follower)| follower).collect()
+    }
+
+    /// Like [`Self::set_spare_permits`], but adds one permit to the others.
+    pub(crate) fn add_spare_permit(&mut self, handle: &QueueHandle, permit: usize) -> Option<SlotId> {
+        let delegation = self.delegation_mut(handle)?;
+        delegation.spare_permits.insert(permit);
+        delegation.followers.pop_first().map(|(_, follower)| follower)
+    }
+
+    /// Takes a spare permit that no call of this process has begun to use meanwhile.
+    pub(crate) fn take_spare_permit(&mut self, handle: &QueueHandle) -> Option<usize> {
+        let LocalQueue { delegations, permits, .. } = &mut self.queues[delegation_queue(handle)?];
+        let spare_permits = &mut delegations.get_mut(&handle.mode)?.spare_permits;
+        core::iter::from_fn(|| spare_permits.pop_first()).find(|permit| permits[*permit].owner.is_none())
+    }
+
+    fn delegation(&self, handle: &QueueHandle) -> Option<&Delegation> {
+        self.queues[delegation_queue(handle)?].delegations.get(&handle.mode)
+    }
+
+    fn delegation_mut(&mut self, handle: &QueueHandle) -> Option<&mut Delegation> {
+        self.queues[delegation_queue(handle)?].delegations.get_mut(&handle.mode)
+    }
+}
+
+/// The call's queue if it takes part in delegation, which calls for several keys do not.
+fn delegation_queue(handle: &QueueHandle) -> Option<usize> {
+    match handle.ids {
+        QueueIds::One([id]) if !handle.mode.is_exclusive() => Some(id),
+        _ => None,
     }
 }

@@ -122,6 +122,12 @@ impl LocalQueue {
         if !released.mode.is_shared() && released.permit == 0 {
             runnable.extend(self.eligible_shared(0));
         }
-        runnable.extend(self.eligible_non_shared().iter().map(|(_, call)| call));
+        self.collect_non_shared(runnable);
+    }
+
+    /// Adds the eligible exclusive and semaphore waiters to `runnable`, except for those that follow a delegate.
+    pub(super) fn collect_non_shared(&self, runnable: &mut Vec<SlotId>) {
+        let waiters = self.eligible_non_shared().into_iter().filter(|(order, _)| !self.is_follower(*order));
+        runnable.extend(waiters.map(|(_, call)| call));
     }
 }

@@ -12,7 +12,8 @@
 //!   same order in all their queues, so they cannot deadlock here. During a long wait, the call
 //!   [leaves](LocalQueues::leave) the queues that it would only hold up, and rejoins them once nothing else blocks it.
 //!
-//! The local queues know nothing about other processes. An eligible waiter still has to win a round.
+//! The local queues know nothing about other processes. An eligible waiter still has to win a round, and may
+//! leave the waiting to a [`delegation`].
 
 mod delegation;
 mod eligibility;
@@ -24,6 +25,7 @@ mod time_slices;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 
+use self::delegation::Delegation;
 #[cfg(test)]
 pub(crate) use self::eligibility::WAITERS_VISITED;
 use self::order::{ARRIVAL_ORIGIN, WaiterOrder};
@@ -57,10 +59,8 @@ struct LocalQueue {
     time_slice: TimeSlice,
     /// The calls that hold permit 0 in shared mode.
     shared_holders: BTreeSet<SlotId>,
-    /// The shared waiter that waits in the remote queue on behalf of all shared waiters.
-    delegate: Option<SlotId>,
-    /// The shared waiters that send nothing until the delegate has got the lock.
-    followers: BTreeMap<WaiterOrder, SlotId>,
+    /// For each mode in which a waiter speaks for others.
+    delegations: BTreeMap<LockMode, Delegation>,
     /// The last failed round, for the error of a waiter that gives up without a round of its own.
     failed_round: Option<FailedRound>,
     /// The queue is listed in [`LocalQueues::idle`]. It may have come into use again since.
@@ -74,7 +74,7 @@ impl LocalQueue {
         let holder = self.permits.iter().find(|permit| permit.is_held).and_then(|permit| permit.owner);
         holder
             .or_else(|| self.shared_holders.first().copied())
-            .or(self.delegate)
+            .or_else(|| self.delegations.values().next().map(|delegation| delegation.delegate))
             .or_else(|| self.permits.iter().find_map(|permit| permit.owner))
             .or_else(|| self.head(0).map(|(_, call)| call))
     }
@@ -267,7 +267,7 @@ impl LocalQueues {
 
             if was_eligible {
                 queue.failed_round = failed_round.cloned().or(queue.failed_round.take());
-                runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
+                queue.collect_non_shared(runnable);
             }
         }
     }
@@ -311,7 +311,7 @@ impl LocalQueues {
 
             queue.remove(order, runnable);
             queue.end_delegation(order, call, true, runnable);
-            runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
+            queue.collect_non_shared(runnable);
         }
     }
 
@@ -424,7 +424,7 @@ impl LocalQueues {
         for (_, id) in handle.remaining_ids().filter(|(key, _)| keys.contains(*key)) {
             let queue = &mut self.queues[id];
             queue.remove(order, runnable);
-            runnable.extend(queue.eligible_non_shared().iter().map(|(_, call)| call));
+            queue.collect_non_shared(runnable);
         }
         handle.left = handle.left | keys;
     }

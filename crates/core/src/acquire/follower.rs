@@ -1,13 +1,13 @@
-//! The part of [`Acquisition`]'s state machine for a shared call, which may leave the waiting to another call of its
-//! process, the *delegate*.
+//! The part of [`Acquisition`]'s state machine for a call that may leave the waiting to another call of its process,
+//! the *delegate*. `queue/local/delegation.rs` explains when it does.
 
 use super::{Acquisition, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 
 impl Acquisition {
-    /// Returns `None` unless the call is a shared one that has to stay behind another call of its process.
-    pub(super) fn start_shared(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
+    /// Returns `None` unless the call has to stay behind another call of its process.
+    pub(super) fn stay_behind_local_call(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         if self.is_reader_behind_writer(context.common) {
             self.contended = true;
             return Some(NextAction::GiveUp);
@@ -15,7 +15,7 @@ impl Acquisition {
         self.follow_delegate(context)
     }
 
-    /// After a refusal, the first shared call becomes the delegate and the others follow it. Returns `None` if the call
+    /// After a refusal, the first call becomes the delegate and the others follow it. Returns `None` if the call
     /// has to continue by itself.
     pub(super) fn wait_behind_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         if !self.was_refused() || !self.may_retry(context.common) {
@@ -25,12 +25,12 @@ impl Acquisition {
         self.follow_delegate(context)
     }
 
-    /// Makes a shared waiter a follower if a delegate already waits for the key on behalf of this process. Returns
-    /// `None` if the call has to continue by itself.
+    /// Makes a waiter a follower if a delegate already waits for the key on behalf of this process. Returns `None` if
+    /// the call has to continue by itself, or knows of a free permit.
     pub(super) fn follow_delegate(&mut self, context: &mut CallContext<'_>) -> Option<NextAction> {
         let call = context.call;
         let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
-        let may_follow = self.params.mode.is_shared() && can_wait;
+        let may_follow = !self.params.mode.is_exclusive() && can_wait && !self.claim_free_permit(context.common);
         if !may_follow || !context.common.local_queues.follow_delegate(call, &self.queues) {
             return None;
         }
@@ -52,11 +52,13 @@ impl Acquisition {
             && context.local_queues.has_writer_behind_readers(&self.queues)
     }
 
-    /// Returns whether the call skips the remote queue. A follower that starts without having become the delegate does
+    /// Returns whether the call skips the remote queue. A reader that starts without having become the delegate does
     /// so because the delegate has got the lock, after waiting in the remote queue on its behalf.
     pub(super) fn stop_following(&mut self, context: &CallContext<'_>) -> bool {
         let was_follower = core::mem::take(&mut self.is_follower);
-        let skips_remote_queue = was_follower && !context.common.local_queues.is_delegate(context.call, &self.queues);
+        let skips_remote_queue = was_follower
+            && self.params.mode.is_shared()
+            && !context.common.local_queues.is_delegate(context.call, &self.queues);
         if skips_remote_queue {
             self.bid.remote.inherit_notification();
         }
