@@ -56,6 +56,7 @@ fn check_scenario(seed_count: u64, arrange: impl Fn(&mut Rng, &mut Plan, &mut Ve
             relies_on_last_copy: false,
             is_one_job: false,
             is_stream: false,
+            crowd: None,
             forbids_lock_loss: false,
             failure_violates: None,
             minority_outage: None,

@@ -166,6 +166,15 @@ pub(crate) const RULES: &[Rule] = &[
         "no_lost_rounds",
         "A round that cannot win, because too many nodes are down, is not sent to the healthy ones.",
     ),
+    service(
+        "crowd_is_served",
+        "A free key is granted within 40 round trips while calls keep arriving, even if each is cancelled at the same \
+         age.",
+    ),
+    service(
+        "bounded_cost",
+        "However many calls wait for a key, each grant costs at most 20 requests, plus 2 for each process.",
+    ),
     service("progress", "A key or a permit does not stay free for long while a call waits for it."),
     service(
         "as_good_as_new",

@@ -263,6 +263,7 @@ impl Simulation {
                 self.check_no_leaks();
                 self.check_as_good_as_new();
                 self.check_load();
+                self.check_crowd();
                 return;
             };
 

@@ -8,11 +8,13 @@
 //! - [`answers`] checks that each request gets one answer, and [`renewal`] that renewals stop in time.
 //! - [`error_classes`] checks that "busy" means a rival, and "unavailable" a fault.
 //! - [`verdicts`] checks that a split vote is not taken for a holder, and that retries do not jam a key.
+//! - [`crowds`] checks that a crowd neither stalls its key nor overloads the servers.
 //! - [`tickets`] checks that a transferred lock reaches one receiver, with nobody in between.
 //! - [`liveness`] checks that waiters make progress, and [`recovery`] that a fault leaves no trace in a process.
 //! - [`fairness`] checks how processes share a contended key, and [`time_slice`] how long one process may retain it.
 
 pub(crate) mod answers;
+pub(crate) mod crowds;
 pub(crate) mod dead_holders;
 pub(crate) mod error_classes;
 pub(crate) mod fairness;

@@ -90,6 +90,7 @@ pub(crate) fn generate_plan(seed: u64) -> Plan {
         relies_on_last_copy: false,
         is_one_job: false,
         is_stream: false,
+        crowd: None,
         forbids_lock_loss: false,
         failure_violates: None,
         minority_outage: None,

@@ -77,6 +77,8 @@ pub(crate) struct Plan {
     pub(crate) is_one_job: bool,
     /// Whether the calls are a stream of try-locks for one key, and enough nodes work for each to get its verdict.
     pub(crate) is_stream: bool,
+    /// The crowd that the calls form, if they are one.
+    pub(crate) crowd: Option<Crowd>,
     /// Whether losing a lock counts as a violation.
     pub(crate) forbids_lock_loss: bool,
     /// The invariant that any failed call violates. Without one, only the final probes have to succeed.
@@ -180,6 +182,15 @@ pub(crate) struct MinorityOutage {
     pub(crate) servers: Vec<usize>,
     /// Whether the servers freeze with their connections open, instead of being killed.
     pub(crate) are_frozen: bool,
+}
+
+/// Far more calls than a key can serve, on healthy servers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Crowd {
+    /// Calls keep arriving, and each is cancelled at the same age. The key is free of other holders `from` this time on.
+    Impatient { from: Time },
+    /// All calls wait until they are served.
+    Backlog,
 }
 
 /// Two processes that make the same calls `from` this time on, and of which only the old one has lived through a fault.

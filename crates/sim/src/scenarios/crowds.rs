@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use quorlock_core::{CallKind, Config, LockMode, Overtime, RetryPolicy};
 
-use super::{acquire, partition, restart};
+use super::verdicts::use_zones;
+use super::young_servers::acquire_for;
+use super::{acquire, partition, restart, synchronize_clocks, use_long_quarantine};
 use crate::clock::{MS, SECOND};
-use crate::plan::{Cancel, Fault, FaultKind, Op, PLAIN_OVERTIME, Plan};
+use crate::plan::{Cancel, Crowd, Fault, FaultKind, Op, PLAIN_OVERTIME, Plan};
 use crate::rng::Rng;
 
 /// Up to twelve calls of any kind want the same keys, which nobody holds. The servers are healthy, or too many of them
@@ -50,4 +52,63 @@ pub(super) fn arrive_together(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>,
     };
     *ops = (0..rng.between(2, 12)).map(|_| draw_call(rng)).collect();
     ops.sort_by_key(|op| op.at);
+}
+
+/// Several calls arrive in each round trip, and each is cancelled at the same age. A holder of another process makes
+/// them queue up once, and from then on the oldest call is always about to be cancelled.
+pub(super) fn cancel_at_same_age(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    let process_count = rng.pick(&[1, 1, 2]);
+    use_healthy_zones(rng, plan, process_count + 1);
+
+    let round_trip = plan.latency.round_trip_ms() * MS;
+    let (age, held_for, length) = (6 * round_trip, 10 * round_trip, 60 * round_trip);
+    plan.crowd = Some(Crowd::Impatient { from: SECOND + held_for });
+    plan.heal_at = 2 * SECOND + length;
+
+    let (exclusive, shared, permit) = (LockMode::Exclusive, LockMode::Shared, LockMode::Semaphore(2));
+    let modes = rng.pick(&[[exclusive; 2], [exclusive; 2], [shared; 2], [permit; 2], [exclusive, shared]]);
+    let ttls = if modes[0] == modes[1] && rng.percent(30) { [4, 5] } else { [5; 2] };
+    let keys = if modes == [exclusive; 2] && rng.percent(40) { 0b11 } else { 1 };
+
+    let holder = Op {
+        keys,
+        mode: modes[0].max(exclusive),
+        ..acquire_for(plan, process_count, SECOND - 50 * MS, 5 * SECOND, held_for + 50 * MS)
+    };
+    *ops = vec![holder; modes[0].permit_count()];
+
+    for process in 0..process_count {
+        for at in (SECOND..SECOND + length).step_by(round_trip as usize / 5) {
+            let call = acquire_for(plan, process, at, rng.pick(&ttls) * SECOND, MS);
+            ops.push(Op { keys, mode: rng.pick(&modes), renew: true, cancel: Some(Cancel::After(age)), ..call });
+        }
+    }
+}
+
+/// Each process has many times more calls than a semaphore has permits, and each call outlasts a time slice.
+pub(super) fn work_off_backlog(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    let process_count = rng.pick(&[2, 3, 4]);
+    use_healthy_zones(rng, plan, process_count);
+    plan.crowd = Some(Crowd::Backlog);
+    plan.heal_at = 5 * SECOND;
+
+    let mode = LockMode::Semaphore(rng.pick(&[8, 16]));
+    let is_held_for_ttl = rng.percent(30);
+    let ttl = if is_held_for_ttl { 200 * MS } else { 5 * SECOND };
+
+    let draw_call = |index| {
+        let hold_for = if is_held_for_ttl { MS } else { rng.between(60 * MS, 100 * MS) };
+        Op { mode, is_held_for_ttl, ..acquire_for(plan, index % process_count, SECOND, ttl, hold_for) }
+    };
+    *ops = (0..8 * mode.permit_count()).map(draw_call).collect();
+}
+
+fn use_healthy_zones(rng: &mut Rng, plan: &mut Plan, process_count: usize) {
+    use_long_quarantine(plan);
+    synchronize_clocks(plan);
+    use_zones(rng, plan, process_count);
+    plan.config.time_slice = Config::new(3).time_slice;
+    plan.can_notify = true;
+    plan.has_semaphores = true;
+    plan.has_shared_locks = true;
 }

@@ -31,7 +31,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 89 || !is_eligible(plan) {
+    if choice >= 90 || !is_eligible(plan) {
         return;
     }
 
@@ -88,6 +88,8 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         86 => several_keys::share_carts_among_writers(rng, plan, ops),
         87 if rng.percent(50) => verdicts::try_hot_key(rng, plan, ops, servers),
         88 => verdicts::try_lock_on_minority(rng, plan, ops, servers),
+        89 if rng.percent(50) => crowds::cancel_at_same_age(rng, plan, ops),
+        89 => crowds::work_off_backlog(rng, plan, ops),
         _ => plan.is_scenario = false,
     }
 }

@@ -86,7 +86,7 @@ fn draw_try_lock(rng: &mut Rng, call: Op) -> Op {
 
 /// Spreads this many processes and the servers over three zones, which are up to 10 ms apart, and restores the default
 /// timeout and window.
-fn use_zones(rng: &mut Rng, plan: &mut Plan, process_count: usize) {
+pub(super) fn use_zones(rng: &mut Rng, plan: &mut Plan, process_count: usize) {
     let Config { node_timeout, initial_window, .. } = Config::new(plan.config.node_count);
     plan.config.node_timeout = node_timeout;
     plan.config.initial_window = initial_window;
