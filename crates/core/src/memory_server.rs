@@ -490,7 +490,18 @@ impl MemoryServer {
 
         let expiry = intent_expiry.or_else(|| request.keys.iter().filter_map(|key| self.locks.get(key)?.expiry).min());
         let remaining = expiry.map_or(Duration::MAX, |expiry| time_until(now_us, expiry));
-        Reply::Enqueued(QueueStatus { ahead: u32::try_from(ahead).unwrap_or(u32::MAX), free_permits, remaining })
+
+        let is_own_lock = |key: &str| {
+            self.locks.get(key).is_some_and(|entry| matches!(entry.value, StoredValue::Id(id) if !id.is_ticket()))
+        };
+        let is_long_wait = Duration::from_micros(waited_us) >= QueueStatus::LONG_WAIT;
+        let will_notify = ahead < 2 && is_long_wait && request.keys.iter().all(is_own_lock);
+        Reply::Enqueued(QueueStatus {
+            ahead: u32::try_from(ahead).unwrap_or(u32::MAX),
+            free_permits,
+            remaining,
+            will_notify,
+        })
     }
 
     /// Removes the waiter, and like Redis deletes the queue once it is empty.

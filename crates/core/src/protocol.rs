@@ -447,6 +447,13 @@ pub struct QueueStatus {
     pub free_permits: PermitMask,
     /// The time until the first of the keys expires, or until the intent lock does if that blocks the waiter.
     pub remaining: Duration,
+    /// Each key has an exclusive lock of quorlock, whose release notifies the queue. The node only looks at that for
+    /// the first two waiters, once they have waited for [`Self::LONG_WAIT`].
+    pub will_notify: bool,
+}
+
+impl QueueStatus {
+    pub(crate) const LONG_WAIT: Duration = Duration::from_millis(200);
 }
 
 /// A node's reply to [`Command::SyncMembership`] and [`Command::ReadRecords`].

@@ -37,6 +37,7 @@ const ROLLOVER_START_US: u64 = 999_999_995_000_000;
 const BATCHES_PER_HISTORY: usize = 30;
 /// There are only a few lock ids, so that a request often finds a key that its own id holds.
 const LOCK_ID_COUNT: u64 = 4;
+const PROCESS_NAME: &str = "differ@host:1";
 const GRANT_MARK_KEY: &str = ":quorlock:granting";
 const MEMBERSHIP_KEY: &str = ":quorlock:nodes";
 /// How long to wait for a notification that the in-memory server has predicted.
@@ -90,7 +91,11 @@ impl ServerPair {
         let file = File::options().write(true).open(clock_file).map_err(|error| format!("{clock_file}: {error}"))?;
 
         let address = Address::Unix { path: PathBuf::from(socket) };
-        let options = Options { client_name: "differ".to_owned(), ..Options::new(address) };
+        let options = Options {
+            client_name: "differ".to_owned(),
+            process_name: PROCESS_NAME.to_owned(),
+            ..Options::new(address)
+        };
         let connected =
             connect(&options, None, &[], &Default::default()).await.map_err(|error| error.message.to_string())?;
         let channel = connected.channel.unwrap_or(ChannelId::new(1));
@@ -354,7 +359,7 @@ impl ServerPair {
             17 => Command::Shared(SharedCommand::Release),
             18..21 => Command::Enqueue {
                 waiter: self.draw_waiter(rng),
-                waited_us: rng.below(3) * 1000,
+                waited_us: rng.pick(&[0, 1000, 2000, 200_000]),
                 shared: rng.percent(30),
             },
             21 => Command::NotifyNext {
@@ -504,8 +509,8 @@ fn permit_key(key: &str, permit: u64) -> String {
 fn format_value(entry: &StoredKey) -> String {
     match &entry.value {
         StoredValue::Id(id) if id.is_ticket() => id.to_redis_value(None) + TICKET_VALUE_SUFFIX,
-        StoredValue::Id(id) => id.to_redis_value(None),
-        StoredValue::Shared(id) => id.to_redis_value(None) + SHARED_VALUE_SUFFIX,
+        StoredValue::Id(id) => id.to_redis_value(Some(PROCESS_NAME)),
+        StoredValue::Shared(id) => id.to_redis_value(Some(PROCESS_NAME)) + SHARED_VALUE_SUFFIX,
         StoredValue::Text(text) => text.clone(),
         StoredValue::List => "list".to_owned(),
     }

@@ -44,6 +44,8 @@ pub(super) struct RemoteWait {
     client: ClientId,
     /// Since when this call has wanted the keys on behalf of its process. Each enqueue request reports the time since.
     waiting_since: Instant,
+    /// When a node has last offered a key.
+    offered_at: Instant,
     entries: Entries,
     position: Position,
     offer: Offer,
@@ -115,6 +117,7 @@ impl RemoteWait {
             address,
             client,
             waiting_since: now,
+            offered_at: now,
             entries: Entries {
                 is_queued: false,
                 keys: KeyMask::NONE,
@@ -140,6 +143,11 @@ impl RemoteWait {
 
     pub(super) fn was_notified(&self) -> bool {
         matches!(self.offer, Offer::Open { .. })
+    }
+
+    /// For how long the call has waited without an offer.
+    pub(super) fn quiet_for(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.offered_at.max(self.waiting_since))
     }
 
     /// Whether some node has offered the key with this index since the last round began.
@@ -418,6 +426,8 @@ impl RemoteWait {
     /// from a quorum of them. But two queues may order two waiters differently, so the call only gives that waiter a
     /// head start. Half the time until an eviction is two round trips, which is enough for a waiter that reacts at all.
     fn record_offer(&mut self, context: &EngineContext, node: usize, key_index: usize) -> Duration {
+        self.offered_at = context.now();
+
         let offers = self.offer.open();
         offers.resize(offers.len().max(key_index + 1), NodeMask::default());
         offers[key_index].insert(node);
@@ -467,16 +477,15 @@ impl RemoteWait {
     }
 }
 
-/// When a call with `ahead` waiters before it wakes to check the queue, if it does.
+/// After how long a call with `ahead` waiters before it wakes to check the queue, if it does.
 ///
 /// The first entry may belong to the holder, so the second waiter checks, too. Waiters further back rely on their
 /// regular polls, which keeps the traffic low.
-pub(super) fn next_check(ahead: u32, now: Instant, last_round_at: Instant) -> Option<Instant> {
-    let shortest = *HEAD_CHECK_INTERVAL.start();
-    let longest = *HEAD_CHECK_INTERVAL.end();
+pub(super) fn check_delay(ahead: u32, since_last_round: Duration) -> Option<Duration> {
+    let (shortest, longest) = HEAD_CHECK_INTERVAL.into_inner();
     match ahead {
-        0 => Some(now + now.saturating_duration_since(last_round_at).clamp(shortest, longest)),
-        1 => Some(now + longest),
+        0 => Some(since_last_round.clamp(shortest, longest)),
+        1 => Some(longest),
         _ => None,
     }
 }

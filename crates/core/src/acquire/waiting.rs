@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::remote_wait::{HEAD_CHECK_INTERVAL, next_check};
+use super::remote_wait::{HEAD_CHECK_INTERVAL, check_delay};
 use super::{Acquisition, EXPIRY_JITTER, MIN_RETRY_DELAY, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
@@ -329,7 +329,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
-        let Reply::Enqueued(QueueStatus { ahead, free_permits, remaining }) = *reply else {
+        let Reply::Enqueued(status) = *reply else {
             self.bid.remote.on_enqueue_failed(context.common, node, reply);
             return self.schedule_retry(context, self.delay_without_queue(context.common));
         };
@@ -337,8 +337,8 @@ impl Acquisition {
 
         // The queue's node may have granted the key, if the votes were split or the holder's key is missing there.
         let had_granted = self.bid.round.tally().votes().get(node).is_some_and(|vote| vote.granted.contains(key_index));
-        let Some((permit, share)) = self.divide_free_permits(context, free_permits, ahead) else {
-            return self.wait_in_queue(context, ahead, remaining, had_granted);
+        let Some((permit, share)) = self.divide_free_permits(context, status.free_permits, status.ahead) else {
+            return self.wait_in_queue(context, status, had_granted);
         };
         // After such a grant, the other permits may be just as little free as that one was.
         if !had_granted && self.has_queue_on(context.common, node) {
@@ -367,8 +367,7 @@ impl Acquisition {
     fn wait_in_queue(
         &mut self,
         context: &mut CallContext<'_>,
-        ahead: u32,
-        remaining: Duration,
+        QueueStatus { ahead, remaining, will_notify, .. }: QueueStatus,
         had_granted: bool,
     ) -> NextAction {
         self.contended = true;
@@ -392,8 +391,9 @@ impl Acquisition {
             // The head has just seen that the key is taken, so an earlier round or check would be in vain.
             *timers = timers.with(SleepTimer::Retry, None).with(SleepTimer::QueueCheck, None);
         }
-        if let Some(at) = next_check(ahead, context.now(), self.bid.round.sent_at()) {
-            self.wake_by(SleepTimer::QueueCheck, at);
+        if let Some(delay) = check_delay(ahead, context.now().saturating_duration_since(self.bid.round.sent_at())) {
+            let backoff = if will_notify { self.check_backoff(context.now()) } else { Duration::ZERO };
+            self.wake_by(SleepTimer::QueueCheck, context.now() + delay.max(backoff));
         }
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
@@ -406,6 +406,15 @@ impl Acquisition {
             self.bid.remote.notify_heads(context.common, &self.params, &self.queues);
         }
         NextAction::Wait(self.timer())
+    }
+
+    /// How long the next check can wait behind a holder that notifies: for as long as the queue has been quiet, so that
+    /// the checks thin out until only the regular polls are left.
+    ///
+    /// The key's expiry must still be known in time. The next holder probably has this call's arguments, so its key
+    /// lasts for this call's TTL, unless `holdForTtl` shortens it.
+    fn check_backoff(&self, now: Instant) -> Duration {
+        if self.params.hold_for_ttl { Duration::ZERO } else { self.bid.remote.quiet_for(now).min(self.params.ttl) }
     }
 
     /// A node has notified the call that `key` is free, or has only shared holders. Returns `None` if that is the key

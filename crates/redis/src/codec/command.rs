@@ -267,7 +267,9 @@ pub(super) fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
 
 /// Decodes the array from `enqueue.lua`. Returns `None` if it is malformed, or names a permit that does not exist.
 fn decode_queue_status(permit_count: usize, status: &[Value]) -> Option<QueueStatus> {
-    let [Value::Int(ahead), Value::Int(remaining_ms), free_permits @ ..] = status else { return None };
+    let [Value::Int(ahead), Value::Int(remaining_ms), Value::Int(will_notify), free_permits @ ..] = status else {
+        return None;
+    };
     let decode_permit = |value: &Value| {
         let Value::Int(permit) = value else { return None };
         usize::try_from(*permit).ok().filter(|permit| *permit < permit_count)
@@ -277,6 +279,7 @@ fn decode_queue_status(permit_count: usize, status: &[Value]) -> Option<QueueSta
         ahead: u32::try_from(*ahead).ok()?,
         free_permits: free_permits.iter().map(decode_permit).collect::<Option<_>>()?,
         remaining: u64::try_from(*remaining_ms).map_or(Duration::MAX, Duration::from_millis),
+        will_notify: *will_notify == 1,
     })
 }
 

@@ -250,13 +250,18 @@ mod tests {
             decode_replies(&group, BY_HASH, &values).unwrap().remove(0)
         };
         let enqueued = |free_permits: &[usize], remaining| {
-            Reply::Enqueued(QueueStatus { ahead: 3, free_permits: free_permits.iter().copied().collect(), remaining })
+            Reply::Enqueued(QueueStatus {
+                ahead: 3,
+                free_permits: free_permits.iter().copied().collect(),
+                remaining,
+                will_notify: free_permits.is_empty(),
+            })
         };
-        assert_eq!(decode_status(&[3, -1, 0, 1]), enqueued(&[0, 1], Duration::MAX));
-        assert_eq!(decode_status(&[3, 70, 1]), enqueued(&[1], Duration::from_millis(70)));
-        assert_eq!(decode_status(&[3, 70]), enqueued(&[], Duration::from_millis(70)));
+        assert_eq!(decode_status(&[3, -1, 0, 0, 1]), enqueued(&[0, 1], Duration::MAX));
+        assert_eq!(decode_status(&[3, 70, 0, 1]), enqueued(&[1], Duration::from_millis(70)));
+        assert_eq!(decode_status(&[3, 70, 1]), enqueued(&[], Duration::from_millis(70)));
 
-        for invalid in [&[-1, 0][..], &[3, 0, 2], &[3, 0, -1], &[3]] {
+        for invalid in [&[-1, 0, 0][..], &[3, 0, 0, 2], &[3, 0, 0, -1], &[3, 0]] {
             assert!(
                 matches!(
                     decode_status(invalid),

@@ -92,7 +92,7 @@ fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
     let is_fenced = !matches!(kind, ScriptKind::Extend | ScriptKind::Release);
 
     if kind == ScriptKind::Enqueue {
-        return format!("*3\r\n:{}\r\n:{}\r\n:{}\r\n", rng.below(3), rng.below(3), rng.below(3));
+        return (0..4).fold("*4\r\n".to_owned(), |array, _| format!("{array}:{}\r\n", rng.below(3)));
     }
     if !is_fenced && rng.percent(20) {
         return ":1\r\n".to_owned();

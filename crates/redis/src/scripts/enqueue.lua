@@ -6,9 +6,22 @@
 --        the number of waiters ahead of this one;
 --        the ms until the first key expires or, if the intent lock blocks the waiter, until that does; -1 if no expiry
 --        is known;
+--        1 if every holder is known to notify the queue when it releases, otherwise 0;
 --        then the index of each permit that is free for this waiter
 
 local QUEUE_TTL_MS = 60000
+local LONG_WAIT_US = 200000
+
+-- Other libraries also write ids in hex, but none follows them with a process.
+local function are_all_own_locks()
+  for i = 3, #KEYS do
+    local value = redis.pcall('GET', KEYS[i])
+    if type(value) ~= 'string' or not string.find(value, '^%x+ [^%s@]*@%S*:%d+$') then
+      return false
+    end
+  end
+  return true
+end
 
 -- The score is the time at which the wait began. With LT, a waiter that polls never loses its position, and moves
 -- forward if the server's clock has jumped back since it was enqueued.
@@ -23,7 +36,7 @@ local intent_ttl_ms = wants_shared and redis.call('PTTL', KEYS[2]) or -2
 
 -- Free permits go to the waiters in queue order. But a shared waiter may acquire a lock that is held in shared mode
 -- from any position, unless there is an intent lock.
-local reply, unserved_ahead = {ahead, -1}, ahead
+local reply, unserved_ahead = {ahead, -1, 0}, ahead
 for i = 3, #KEYS do
   local ttl_ms = redis.call('PTTL', KEYS[i])
   local may_share = wants_shared and intent_ttl_ms == -2 and is_shared(redis.pcall('GET', KEYS[i]))
@@ -38,4 +51,9 @@ for i = 3, #KEYS do
   end
 end
 reply[2] = intent_ttl_ms == -2 and min_ttl_ms or intent_ttl_ms
+
+-- Only the first two waiters check the queue between their polls, and only a long wait makes that costly.
+if ahead < 2 and tonumber(ARGV[2]) >= LONG_WAIT_US and are_all_own_locks() then
+  reply[3] = 1
+end
 return reply
