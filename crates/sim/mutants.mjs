@@ -518,7 +518,7 @@ export const mutants = {
     'A waiter that gives up just as it is notified does not pass the notification on.',
     [
       'acquire/remote_wait.rs',
-      'self.notify_current_head(context, keys, !params.retry.wait.is_zero());',
+      'self.notify_current_head(context, keys, entered_keys.contains(key_index));',
       '',
     ],
     ['engine/notifications.rs', 'self.context.pending.notify(task);', ''],

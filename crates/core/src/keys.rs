@@ -71,6 +71,24 @@ impl Keys {
         one.into_iter().cloned().chain(many.iter().map(|key| Arc::from(&**key)))
     }
 
+    /// The key with this index in [`Self::iter`].
+    pub(crate) fn get(&self, index: usize) -> Arc<str> {
+        match self {
+            Self::One(key) => key.clone(),
+            Self::Many(keys) => Arc::from(&*keys[index]),
+        }
+    }
+
+    /// The keys in this mask, which must not be empty.
+    pub(crate) fn select(&self, mask: KeyMask) -> Self {
+        match self {
+            Self::Many(keys) if mask != self.mask() => {
+                Self::many(mask.iter().map(|index| keys[index].clone()).collect())
+            }
+            _ => self.clone(),
+        }
+    }
+
     /// The index of `key` in [`Self::iter`], by which a [`KeyMask`] refers to it.
     pub(crate) fn index_of(&self, key: &str) -> Option<usize> {
         self.iter().position(|own| own == key)

@@ -6,7 +6,7 @@
 
 use super::{Acquisition, NextAction, Phase};
 use crate::context::{CallContext, EngineContext};
-use crate::keys::Keys;
+use crate::keys::{KeyMask, Keys};
 use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::{KeyState, RequestKind};
@@ -63,12 +63,12 @@ impl Acquisition {
         self.bid.holder_read = Some(HolderRead::new(context.common, false));
 
         let should_scan = self.begin_permit_scan(context.common);
-        let keys =
-            if should_scan { context.common.local_queues.permit_keys(&self.queues) } else { self.bid.keys.clone() };
+        let permits = should_scan.then(|| context.common.local_queues.permit_keys(&self.queues));
         for (node, vote) in self.bid.round.tally().votes().iter().enumerate() {
             // A node that granted one permit, or has not replied yet, still knows which other permits are free.
             let should_read = if should_scan { vote.error.is_none() } else { !vote.refused.is_empty() };
             if should_read || self.is_witness(context.common, node) {
+                let keys = permits.clone().unwrap_or_else(|| self.bid.keys.select(self.keys_to_read(node)));
                 self.read_holders_on(context, node, &keys);
             }
         }
@@ -78,8 +78,26 @@ impl Acquisition {
     pub(super) fn read_late_holders(&self, context: &mut CallContext<'_>, node: usize) {
         let has_asked_all = self.has_read_with_round() || self.bid.permits.is_scanning();
         if !has_asked_all && !self.is_witness(context.common, node) {
-            self.read_holders_on(context, node, &self.bid.keys);
+            self.read_holders_on(context, node, &self.bid.keys.select(self.keys_to_read(node)));
         }
+    }
+
+    /// The keys that a node has granted in the last round had no holder, so they need not be read.
+    fn keys_to_read(&self, node: usize) -> KeyMask {
+        self.bid.keys.mask() - self.bid.round.tally().votes()[node].granted
+    }
+
+    /// Adds the keys that a read has left out to its `states`.
+    fn complete_states(&self, node: usize, states: Vec<KeyState>) -> Vec<KeyState> {
+        if states.len() >= self.bid.keys.len() {
+            return states;
+        }
+
+        let mut all_states = vec![KeyState::Free; self.bid.keys.len()];
+        for (key, state) in self.keys_to_read(node).iter().zip(states) {
+            all_states[key] = state;
+        }
+        all_states
     }
 
     fn read_holders_on(&self, context: &mut CallContext<'_>, node: usize, keys: &Keys) {
@@ -103,6 +121,7 @@ impl Acquisition {
             return NextAction::Wait(self.timer());
         }
 
+        let states = self.complete_states(node, states);
         if let Some(wait_end) = self.deadlines.wait_end()
             && self.params.mode.is_exclusive()
         {

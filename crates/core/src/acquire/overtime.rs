@@ -199,7 +199,7 @@ impl Acquisition {
     /// The group for the first key that has defeated the last round.
     fn contested_group(&self, context: &EngineContext) -> GroupId {
         let blocking_key = self.bid.round.tally().blocking_keys(context.quorum()).iter().next().unwrap_or(0);
-        let key = self.params.keys.iter_arcs().nth(blocking_key).expect("a round has the keys of its call");
+        let key = self.params.keys.get(blocking_key);
         self.group_for(context, key)
     }
 

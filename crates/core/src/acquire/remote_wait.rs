@@ -62,6 +62,8 @@ struct Entries {
     is_queued: bool,
     /// The keys for which the call has last enqueued itself.
     keys: KeyMask,
+    /// The keys for which it has done so since it last left the queues.
+    entered_keys: KeyMask,
     /// The nodes on which the call may have an entry. A key's queue moves to another node while its own is down.
     nodes: NodeMask,
     /// The call waits on every node that can notify it, because it has been [overtaken](crate::queue::remote) or has to
@@ -121,6 +123,7 @@ impl RemoteWait {
             entries: Entries {
                 is_queued: false,
                 keys: KeyMask::NONE,
+                entered_keys: KeyMask::NONE,
                 nodes: NodeMask::default(),
                 uses_all_nodes: false,
                 marks: WaiterMarks::default(),
@@ -230,7 +233,7 @@ impl RemoteWait {
         // The marks are part of the call's id, so the entries under the old id must go.
         for node in core::mem::take(&mut self.entries.nodes).iter() {
             let old_id = self.waiter_id(context.common, node);
-            for (_, keys) in self.list_queues(context.common, params, handle) {
+            for Queue { keys, .. } in self.list_queues(context.common, params, handle, self.entries.entered_keys) {
                 let task = NotifyTask::notify_head(context.now(), node, keys, Some(old_id));
                 context.common.pending.remove_replaced_entry(task);
             }
@@ -251,12 +254,10 @@ impl RemoteWait {
         debug_assert!(!params.retry.wait.is_zero(), "a non-blocking call never enters a queue");
 
         self.entries.keys = awaited_keys;
-
-        let mut queues: Vec<_> = self.list_queues(context.common, params, handle).into_iter().enumerate().collect();
-        queues.retain(|(key_index, _)| self.entries.keys.contains(*key_index));
+        let queues = self.list_queues(context.common, params, handle, awaited_keys);
 
         // A queue may have moved to a node that sends no notifications.
-        if queues.iter().any(|(_, (node, _))| node.is_none()) {
+        if queues.iter().any(|queue| queue.node.is_none()) {
             self.entries.is_queued = false;
             return false;
         }
@@ -266,7 +267,7 @@ impl RemoteWait {
         self.rival_reaction_time = time_slice.remote_reaction_time;
 
         let waited = context.now().saturating_duration_since(self.waiting_since);
-        for (key_index, (queue_node, keys)) in queues {
+        for Queue { key_index, node: queue_node, keys } in queues {
             for node in self.nodes_to_use(context.common, queue_node).iter() {
                 self.entries.nodes.insert(node);
                 let waiter = self.waiter_id(context.common, node);
@@ -282,6 +283,7 @@ impl RemoteWait {
                 });
             }
         }
+        self.entries.entered_keys = self.entries.entered_keys | awaited_keys;
         self.entries.is_queued = true;
         true
     }
@@ -294,14 +296,13 @@ impl RemoteWait {
         handle: &QueueHandle,
         round: &Round,
     ) {
+        let entered_keys = core::mem::take(&mut self.entries.entered_keys);
+        let left_keys = if core::mem::take(&mut self.entries.is_queued) { entered_keys } else { KeyMask::NONE };
+
         // Partial grants to this call may have blocked the notified waiter, which then needs another notification.
-        let may_have_grants =
-            round.lock().is_some() || round.tally().votes().iter().any(|vote| !vote.granted.is_empty());
-        if core::mem::take(&mut self.entries.is_queued) || may_have_grants {
-            for (_, keys) in self.list_queues(context, params, handle) {
-                // A non-blocking call has no entry to remove.
-                self.notify_current_head(context, keys, !params.retry.wait.is_zero());
-            }
+        let granted_keys = if round.lock().is_some() { params.keys.mask() } else { round.tally().granted_keys() };
+        for Queue { key_index, keys, .. } in self.list_queues(context, params, handle, left_keys | granted_keys) {
+            self.notify_current_head(context, keys, entered_keys.contains(key_index));
         }
 
         // The call may also have entries on other nodes, because it uses them all or because the queue has moved. With
@@ -311,7 +312,7 @@ impl RemoteWait {
             return;
         }
         for node in queued_on.iter() {
-            for (_, keys) in self.list_queues(context, params, handle) {
+            for Queue { keys, .. } in self.list_queues(context, params, handle, entered_keys) {
                 let current_node = keys.iter().next().and_then(|key| queue_node(context.nodes(), key));
                 if current_node != Some(node) {
                     self.notify_head(context, node, keys, true);
@@ -340,9 +341,9 @@ impl RemoteWait {
         Some((node, self.waiter_id(context, node)))
     }
 
-    /// Has the nodes notify the head of each queue whose key is free.
+    /// Has the nodes notify the head of each queue in which the call waits, if its key is free.
     pub(super) fn notify_heads(&self, context: &mut EngineContext, params: &AcquireParams, handle: &QueueHandle) {
-        for (_, keys) in self.list_queues(context, params, handle) {
+        for Queue { keys, .. } in self.list_queues(context, params, handle, self.entries.keys) {
             self.notify_current_head(context, keys, false);
         }
     }
@@ -463,18 +464,32 @@ impl RemoteWait {
         context.waiter_id(node, self.client, self.address).with_marks(self.entries.marks)
     }
 
-    /// One queue for each key of the call: its node, if that can notify this client, and the keys of all its permits.
+    /// The queue of each of the `selected` keys of the call.
     fn list_queues(
         &self,
         context: &EngineContext,
         params: &AcquireParams,
         handle: &QueueHandle,
-    ) -> Vec<(Option<usize>, Keys)> {
-        let permit_keys =
-            |key| if params.mode.is_semaphore() { context.local_queues.permit_keys(handle) } else { Keys::One(key) };
-        let keys = params.keys.iter_arcs();
-        keys.map(|key| (context.subscribed_queue_node(self.client, &key), permit_keys(key))).collect()
+        selected: KeyMask,
+    ) -> Vec<Queue> {
+        let describe = |key_index| {
+            let key = params.keys.get(key_index);
+            let node = context.subscribed_queue_node(self.client, &key);
+            let keys =
+                if params.mode.is_semaphore() { context.local_queues.permit_keys(handle) } else { Keys::One(key) };
+            Queue { key_index, node, keys }
+        };
+        selected.iter().map(describe).collect()
     }
+}
+
+/// The remote queue of one key of a call.
+struct Queue {
+    key_index: usize,
+    /// `None` unless the queue's node can notify the call's client.
+    node: Option<usize>,
+    /// The key, or the keys of all its permits.
+    keys: Keys,
 }
 
 /// After how long a call with `ahead` waiters before it wakes to check the queue, if it does.

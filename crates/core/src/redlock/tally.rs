@@ -185,6 +185,11 @@ impl Tally {
         self.has_refusal() && self.count_votes(|vote| vote.replied && vote.error.is_none()) >= quorum
     }
 
+    /// The keys that at least one node has granted.
+    pub(crate) fn granted_keys(&self) -> KeyMask {
+        self.votes.iter().fold(KeyMask::NONE, |granted, vote| granted | vote.granted)
+    }
+
     /// The keys that at least one node has refused.
     pub(crate) fn refused_keys(&self) -> KeyMask {
         self.votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused)

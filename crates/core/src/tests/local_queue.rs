@@ -174,6 +174,7 @@ fn measure_work(count: usize, make_params: MakeParams, gives_up: bool) -> usize 
             let key = leaving.swap_remove(random.random_u64() as usize % leaving.len());
             let handle = waiting[key.slot as usize].take().unwrap();
             queues.remove(key, &handle, None, &mut woken);
+            queues.drop_refs(&handle);
         }
     }
 

@@ -317,14 +317,14 @@ fn one_delegate_waits_in_the_remote_queue_for_all_shared_waiters_of_its_process(
     processes.advance(ms(100));
     assert_eq!(processes.acquire_count, 1);
 
-    // If the delegate gives up, exactly one other waiter replaces it.
+    // If the delegate is cancelled, another waiter inherits its place.
     processes.on(1, |fixture| fixture.step(EngineInput::Cancel { slot: slots[0] }));
     processes.advance(ms(100));
-    assert_eq!(processes.acquire_count, 2);
+    assert_eq!(processes.acquire_count, 1);
 
     processes.release(writer);
     let granted: usize = (0..10).map(|_| processes.take_grants().len()).sum();
-    assert_eq!((granted, processes.acquire_count), (SHARED_WAITERS - 1, SHARED_WAITERS + 1));
+    assert_eq!((granted, processes.acquire_count), (SHARED_WAITERS - 1, SHARED_WAITERS));
 }
 
 #[test]

@@ -34,6 +34,7 @@ pub(super) enum Operation {
     Extend,
     Shorten,
     Release,
+    NotifyNext,
     Shared(SharedCommand),
 }
 
@@ -49,6 +50,8 @@ impl Operation {
             Command::Extend { .. } => Some(Self::Extend),
             Command::Shorten { .. } => Some(Self::Shorten),
             Command::Release => Some(Self::Release),
+            // All permits of a semaphore have one reply together.
+            Command::NotifyNext { .. } if request.keys.len() == 1 => Some(Self::NotifyNext),
             Command::Shared(command) => Some(Self::Shared(command)),
             Command::Acquire { .. }
             | Command::Mark(_)
@@ -144,6 +147,9 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
             Operation::Extend => command::encode_ttl_change("extend", keys, mode, process_name),
             Operation::Shorten => command::encode_ttl_change("shorten", keys, mode, process_name),
             Operation::Release => command::encode_release(keys, mode, process_name),
+            Operation::NotifyNext => {
+                command::encode_notify_next(&keys.iter().map(|key| key.request).collect::<Vec<_>>(), mode)
+            }
             Operation::Shared(shared) => command::encode_shared(shared, keys, mode, process_name),
         });
     }
@@ -209,6 +215,18 @@ pub(super) mod tests {
         let pair = [request(Command::Release, Keys::many(vec!["k".into(), "l".into()]))];
         assert_eq!(value_count(&pair, BY_HASH), 1);
         assert_eq!(value_count(&pair, SendMode { unbatched: true, ..BY_HASH }), 2);
+    }
+
+    #[test]
+    fn one_eval_notifies_the_heads_of_several_locks_but_a_semaphore_has_its_own() {
+        let notify = |waiter, keys| request(Command::NotifyNext { waiter, evict_unresponsive: false }, keys);
+        let permits = Keys::many(vec!["c".into(), "c:quorlock:permit:1".into()]);
+        let requests = [notify(Some(WAITER), Keys::one("a")), notify(None, Keys::one("b")), notify(None, permits)];
+        assert_eq!(value_count(&requests, BY_HASH), 2);
+
+        let args =
+            ["4", "a:quorlock:queue", "a", "b:quorlock:queue", "b", "1", &WAITER.to_string(), "0", "1", "", "0", ""];
+        assert_eq!(encode_to_args(&requests[..2], BY_HASH)[2..], args);
     }
 
     #[test]

@@ -57,8 +57,8 @@ pub(super) fn encode(request: &Request, mode: SendMode, process_name: &str, pipe
         Command::Enqueue { waiter, waited_us, shared } => {
             pipeline.add_command(encode_enqueue(request, waiter, waited_us, shared, mode));
         }
-        Command::NotifyNext { waiter, evict_unresponsive } => {
-            pipeline.add_command(encode_notify_next(request, waiter, evict_unresponsive, mode));
+        Command::NotifyNext { .. } => {
+            pipeline.add_command(encode_notify_next(&[request], mode));
         }
         Command::SyncMembership(_) | Command::ReadRecords => membership::encode(request, pipeline),
         _ => unreachable!("{:?} is encoded by its operation", request.command),
@@ -145,22 +145,30 @@ fn encode_enqueue(request: &Request, waiter: WaiterId, waited_us: u64, shared: b
     cmd
 }
 
-/// Encodes one eval of `notify_next.lua`. The request's keys are one lock, or the permits of one semaphore.
-fn encode_notify_next(request: &Request, waiter: Option<WaiterId>, evict_unresponsive: bool, mode: SendMode) -> Cmd {
-    let capacity = request.keys.iter().map(|key| 2 * key.len()).sum::<usize>() + 192;
-    let mut cmd = NOTIFY_NEXT.eval(mode, 1 + request.keys.len(), capacity);
+/// Encodes one eval of `notify_next.lua`. The keys of each request are one lock, or the permits of one semaphore.
+pub(super) fn encode_notify_next(requests: &[&Request], mode: SendMode) -> Cmd {
+    let keys = || requests.iter().flat_map(|request| request.keys.iter());
+    let capacity = keys().map(|key| 2 * key.len()).sum::<usize>() + 96 * (1 + requests.len());
+    let mut cmd = NOTIFY_NEXT.eval(mode, requests.len() + keys().count(), capacity);
 
-    // A request has at least one key.
-    cmd.arg(queue_key(request.keys.iter().next().unwrap_or_default()));
-    for key in request.keys.iter() {
-        cmd.arg(key);
+    // KEYS. A request has at least one key.
+    for request in requests {
+        cmd.arg(queue_key(request.keys.iter().next().unwrap_or_default()));
+        for key in request.keys.iter() {
+            cmd.arg(key);
+        }
     }
 
-    match waiter {
-        None | Some(NO_WAITER) => cmd.arg(""),
-        Some(waiter) => cmd.arg(WaiterIdArg(waiter)),
-    };
-    cmd.arg(u8::from(evict_unresponsive));
+    // ARGV
+    for request in requests {
+        let Command::NotifyNext { waiter, evict_unresponsive } = request.command else { continue };
+        cmd.arg(request.keys.len());
+        match waiter {
+            None | Some(NO_WAITER) => cmd.arg(""),
+            Some(waiter) => cmd.arg(WaiterIdArg(waiter)),
+        };
+        cmd.arg(u8::from(evict_unresponsive));
+    }
     cmd
 }
 
@@ -224,6 +232,11 @@ pub(super) fn decode(request: &Request, values: &[Value]) -> Reply {
     if let (Command::Enqueue { .. }, [Value::Array(status)]) = (&request.command, values) {
         return decode_queue_status(request.keys.len(), status)
             .map_or_else(|| Reply::from_error(unexpected_value_error(&request.command)), Reply::Enqueued);
+    }
+    if let (Command::NotifyNext { .. }, [Value::Array(replies)]) = (&request.command, values)
+        && let [reply] = &replies[..]
+    {
+        return std::iter::once(decode_key_reply(request, reply)).collect();
     }
 
     values.iter().map(|value| decode_key_reply(request, value)).collect()

@@ -107,10 +107,10 @@ fn script_reply(rng: &mut Rng, args: &[Vec<u8>]) -> String {
         ScriptKind::Release if has_queues && rng.percent(20) => ":2\r\n".to_owned(),
         _ => format!(":{}\r\n", rng.below(2)),
     };
-    if kind == ScriptKind::NotifyNext {
-        return key_reply();
-    }
-
-    let count = if is_fenced { key_count.div_ceil(2) } else { key_count };
+    let count = match kind {
+        ScriptKind::NotifyNext => args.iter().filter(|arg| arg.ends_with(b":quorlock:queue")).count(),
+        _ if is_fenced => key_count.div_ceil(2),
+        _ => key_count,
+    };
     (0..count).fold(format!("*{count}\r\n"), |array, _| array + &key_reply())
 }
