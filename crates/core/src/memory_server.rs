@@ -20,7 +20,7 @@ use crate::keys::Keys;
 use crate::membership::record::MembershipRecord;
 use crate::prelude::*;
 use crate::protocol::{
-    Command, KeyReply, KeyState, MembershipReply, NotALockReason, QueueStatus, Reply, Request, SharedCommand,
+    Command, KeyReply, KeyState, MembershipReply, NotALockReason, QueueStatus, Reply, Request, Scope, SharedCommand,
     TokenRejection,
 };
 use crate::queue::local::parse_permit_key;
@@ -173,6 +173,7 @@ impl MemoryServer {
             Command::NotifyNext { waiter, evict_unresponsive } => {
                 core::iter::once(self.notify_next(&request.keys, waiter, evict_unresponsive)).collect()
             }
+            _ if request.scope != Scope::EachKey => self.acquire_in_scope(now_us, request),
             _ => {
                 let execute = |key: Arc<str>| {
                     let reply = self.execute_on_key(now_us, &key, request);
@@ -181,6 +182,24 @@ impl MemoryServer {
                 request.keys.iter_arcs().map(execute).collect()
             }
         }
+    }
+
+    /// Mirrors `acquire_keys.lua`, in which an error fails all keys.
+    fn acquire_in_scope(&mut self, now_us: u64, request: &Request) -> Reply {
+        let mut is_taking = true;
+        let execute = |key: Arc<str>| {
+            if self.locks.contains_key(&key) {
+                is_taking = false;
+                KeyReply::Refused
+            } else if is_taking {
+                self.execute_on_key(now_us, &key, request)
+            } else {
+                KeyReply::Skipped
+            }
+        };
+
+        let reply: Reply = request.keys.iter_arcs().map(execute).collect();
+        reply.error().cloned().map_or(reply, Reply::from_error)
     }
 
     /// Executes a command that treats each of its keys separately.

@@ -200,9 +200,25 @@ pub struct Request {
     pub tokens: Option<TokenRange>,
     /// How a release or a shared acquire affects the waiters for its keys.
     pub queue_action: QueueAction,
+    /// Which of its free keys an acquire takes if another of them is taken.
+    pub scope: Scope,
     /// Makes [`Command::Repair`] or [`SharedCommand::Extend`] conditional. If the node has this mark, it restores no
     /// key, and replies [`KeyReply::Superseded`] for each key that the lock no longer holds.
     pub unless_marked: Option<Arc<GrantMark>>,
+}
+
+/// Which of the free keys a node grants to an acquire for several keys, if it has to refuse another. It reports the
+/// rest as [`KeyReply::Skipped`].
+///
+/// This only saves work, and keeps a round that is lost anyway out of the way of others. So a transport may fall back
+/// on [`Self::EachKey`] if a server refuses the script.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Scope {
+    #[default]
+    EachKey,
+    /// The keys that sort before the first refusal, which are all that a waiter would keep. Only for exclusive locks
+    /// without fencing tokens.
+    UpToRefusal,
 }
 
 /// What a node does about the waiters for a request's keys, in addition to the request's [`Command`].
@@ -261,6 +277,7 @@ pub(crate) struct RequestMeta {
     pub(crate) notifies_waiters: bool,
     /// The keys whose intent locks do not keep the acquiring call out, because its turn has come.
     pub(crate) bypassed_keys: KeyMask,
+    pub(crate) scope: Scope,
 }
 
 impl Request {
@@ -295,7 +312,17 @@ impl Request {
             QueueAction::None
         };
 
-        Self { request_id, command: command.for_mode(meta.shared), keys, id, tokens, queue_action, unless_marked: None }
+        let scope = if command.is_acquire() { meta.scope } else { Scope::EachKey };
+        Self {
+            request_id,
+            command: command.for_mode(meta.shared),
+            keys,
+            id,
+            tokens,
+            queue_action,
+            scope,
+            unless_marked: None,
+        }
     }
 }
 
@@ -364,7 +391,8 @@ pub enum Reply {
 
 /// A node's vote on each key of a request.
 ///
-/// A key that is neither granted nor refused has failed with `error`, or was released by a request that was sent twice.
+/// A key that is neither granted nor refused has failed with `error`, has been skipped, or was released by a request
+/// that was sent twice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Vote {
     /// The keys that the node has acquired, extended or released.
@@ -432,6 +460,7 @@ impl Vote {
                 let fence = self.token_rejection.map_or(0, |earlier| earlier.fence).max(latest.fence);
                 self.token_rejection = Some(TokenRejection { fence, ..latest });
             }
+            KeyReply::Skipped => {}
             KeyReply::Error(error) => self.error = Some(error),
         }
     }
@@ -490,6 +519,8 @@ pub enum KeyReply {
     Revoked,
     /// Refused, because the lock lacks the key, and the node may have granted it to another client since its restart.
     Superseded,
+    /// The key is free, but outside the request's [`Scope`].
+    Skipped,
     /// Granted, and the node has notified this waiter in the key's remote queue.
     Notified(WaiterId),
     /// Granted, but the node has not recorded the proposed tokens.

@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorlock_core::key_layout::INTENT_SUFFIX;
 use quorlock_core::{
     ChannelId, Command, GrantMark, Instant, KeyMask, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
-    MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX,
+    MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX, Scope,
     SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
@@ -291,6 +291,7 @@ impl ServerPair {
             id,
             tokens: None,
             queue_action: QueueAction::None,
+            scope: Scope::EachKey,
             unless_marked: None,
         };
 
@@ -407,7 +408,7 @@ impl ServerPair {
         WaiterId::new(channel, "", rng.pick(&[0, 0x8600_0000]), rng.below(3) as u32)
     }
 
-    /// Makes some shared acquires bypass the intent locks of some keys, and some releases notify the next waiter.
+    /// Makes some shared acquires bypass the intent locks of some keys, some acquires skip keys, and some releases notify the next waiter.
     ///
     /// Only releases whose keys occur once in the batch are eligible. Coalesced releases of one key notify the waiter
     /// once, whereas the in-memory server executes them separately and would notify it each time.
@@ -416,10 +417,14 @@ impl ServerPair {
             let request = &batch[index];
             let occurs_once =
                 |key: &str| batch.iter().filter(|other| other.keys.iter().any(|own| own == key)).count() == 1;
+            // An error would make the real connection resend the request for each key.
+            let has_scope = request.keys.len() > 1 && !self.simulated.is_oom && rng.percent(60);
 
             if matches!(request.command, Command::Shared(SharedCommand::Acquire { .. })) && rng.percent(50) {
                 let keys = KeyMask::from_bits(rng.between(1, (1 << request.keys.len()) - 1));
                 batch[index].queue_action = QueueAction::BypassIntent(keys);
+            } else if matches!(request.command, Command::Acquire { .. }) && request.tokens.is_none() && has_scope {
+                batch[index].scope = Scope::UpToRefusal;
             } else if request.command.is_release() && rng.percent(70) && request.keys.iter().all(occurs_once) {
                 batch[index].queue_action = if rng.percent(50) {
                     QueueAction::NotifyNext

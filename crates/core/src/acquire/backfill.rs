@@ -22,6 +22,7 @@ use crate::api::AcquireParams;
 use crate::context::{CallContext, EngineContext};
 use crate::keys::KeyMask;
 use crate::prelude::*;
+use crate::protocol::Scope;
 use crate::redlock::replication::ReplicatedLock;
 use crate::redlock::tally::VoteResult;
 use crate::slab::SlotId;
@@ -61,10 +62,29 @@ impl Acquisition {
         self.bid.backfill.is_some() && matches!(self.phase, Phase::QueuedLocally | Phase::Sleeping(_))
     }
 
-    /// The keys in whose remote queues the call waits.
-    pub(super) fn awaited_keys(&self) -> KeyMask {
-        let awaited_key = self.bid.backfill.as_ref().and_then(|backfill| backfill.awaited_key);
-        awaited_key.map_or(self.params.keys.mask(), KeyMask::only)
+    /// The keys in whose remote queues the call waits. Before its first round, those are the keys that other processes
+    /// are known to wait for.
+    pub(super) fn awaited_keys(&self, context: &EngineContext) -> KeyMask {
+        let Some(backfill) = &self.bid.backfill else { return self.params.keys.mask() };
+        if let Some(key) = backfill.awaited_key {
+            return KeyMask::only(key);
+        }
+
+        let wanted = context.local_queues.keys_with_remote_waiters(&self.queues);
+        if self.bid.round_number == 0 && !wanted.is_empty() { wanted } else { self.params.keys.mask() }
+    }
+
+    /// Which keys the nodes grant in the next round if they refuse another. A waiter would give back all after that one.
+    ///
+    /// But nodes that refuse different keys, such as leftovers, then defeat a round in which each key could have had a
+    /// quorum. So after a refusal that has left this open, the call takes each key that it can get.
+    pub(super) fn choose_scope(&self, context: &EngineContext) -> Scope {
+        if self.bid.backfill.is_none() || !self.params.mode.is_exclusive() || context.config().fencing {
+            return Scope::EachKey;
+        }
+
+        let may_have_won = self.was_refused() && self.bid.round.tally().lost_keys(context.quorum()).is_empty();
+        if may_have_won { Scope::EachKey } else { Scope::UpToRefusal }
     }
 
     /// Whether a round that is lost has to go on, because the remaining votes decide which keys the call can keep.

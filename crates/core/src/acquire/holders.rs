@@ -82,9 +82,10 @@ impl Acquisition {
         }
     }
 
-    /// The keys that a node has granted in the last round had no holder, so they need not be read.
+    /// If a node has voted on all keys in the last round, only those that it has refused have a holder.
     fn keys_to_read(&self, node: usize) -> KeyMask {
-        self.bid.keys.mask() - self.bid.round.tally().votes()[node].granted
+        let vote = &self.bid.round.tally().votes()[node];
+        if vote.refused.is_empty() || vote.error.is_some() { self.bid.keys.mask() } else { vote.refused }
     }
 
     /// Adds the keys that a read has left out to its `states`.

@@ -475,8 +475,14 @@ impl Acquisition {
         let tokens = context.config().fencing.then(|| TokenRange::starting_at(context.platform.unix_micros()));
         let bypassed_keys = self.choose_bypassed_keys();
         self.bid.remote.on_round_begun();
-        let meta =
-            RequestMeta { shared: self.params.mode.is_shared(), tokens, bypassed_keys, ..RequestMeta::default() };
+        let scope = self.choose_scope(context.common);
+        let meta = RequestMeta {
+            shared: self.params.mode.is_shared(),
+            tokens,
+            bypassed_keys,
+            scope,
+            ..RequestMeta::default()
+        };
         let key_ttl = self.key_ttl(context.common);
         let mut lock = context.new_lock(self.bid.keys.clone(), meta, key_ttl);
         let rule = self.choose_rule(context.common);
@@ -632,7 +638,12 @@ impl Acquisition {
         if self.was_refused() {
             self.contended = true;
             self.remember_granted_keys(context.quorum());
-            self.bid.remote.on_round_refused(context, &self.params, &self.queues);
+            self.bid.remote.on_round_refused(
+                context,
+                &self.params,
+                &self.queues,
+                self.bid.round.tally().refused_keys(),
+            );
         }
         if self.params.mode.is_semaphore() {
             context.common.local_queues.unreserve_permit(call, &self.queues);

@@ -212,14 +212,17 @@ impl RemoteWait {
         self.offer = if was_notified { Offer::Taken } else { Offer::Awaited };
     }
 
-    /// A node has refused the call's round. If that round began with an offer, the call has been overtaken.
+    /// The nodes have `refused` keys in the call's round. If that round began with an offer, and the call was waiting
+    /// for one of those keys, it has been overtaken.
     pub(super) fn on_round_refused(
         &mut self,
         context: &mut CallContext<'_>,
         params: &AcquireParams,
         handle: &QueueHandle,
+        refused: KeyMask,
     ) {
-        if self.offer != Offer::Taken {
+        let is_other_key = params.keys.single().is_none() && (refused & self.entries.keys).is_empty();
+        if self.offer != Offer::Taken || is_other_key {
             return;
         }
         self.entries.uses_all_nodes = true;

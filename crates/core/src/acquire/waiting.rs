@@ -71,7 +71,8 @@ impl Acquisition {
     /// The regular poll. A waiter behind the head only refreshes its entry. The head runs a round instead, because the
     /// queue's node may be the only one that still has the key.
     fn poll(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        if self.expects_notification() && self.bid.round_number > 0 && !self.bid.remote.is_head() {
+        let has_heard_from_nodes = self.bid.round_number > 0 || self.bid.remote.has_position();
+        if self.expects_notification() && has_heard_from_nodes && !self.bid.remote.is_head() {
             self.sleep(context);
             return self.poll_remote_queues(context);
         }
@@ -283,7 +284,13 @@ impl Acquisition {
 impl Acquisition {
     /// Enqueues the call in its remote queues, or refreshes its entries. Returns false if the call cannot be notified.
     pub(super) fn enqueue_remote(&mut self, context: &mut CallContext<'_>) -> bool {
-        self.bid.remote.enqueue(context, &self.params, &self.queues, self.awaited_keys(), self.bid.round_number)
+        self.bid.remote.enqueue(
+            context,
+            &self.params,
+            &self.queues,
+            self.awaited_keys(context.common),
+            self.bid.round_number,
+        )
     }
 
     /// Enqueues a sleeping call that is eligible in its local queues. Until that is possible, the call polls.

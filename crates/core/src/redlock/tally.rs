@@ -195,17 +195,24 @@ impl Tally {
         self.votes.iter().fold(KeyMask::NONE, |refused, vote| refused | vote.refused)
     }
 
-    /// The refused keys that can no longer reach a quorum. If there are none, the round needed more than a quorum, and
-    /// any refusal may have defeated it.
+    /// The [lost keys](Self::lost_keys). If there are none, any refusal may have defeated the round: it needed more than
+    /// a quorum, or the nodes have skipped different keys.
     pub(crate) fn blocking_keys(&self, quorum: usize) -> KeyMask {
-        let refused = self.refused_keys();
+        let lost = self.lost_keys(quorum);
+        if lost.is_empty() { self.refused_keys() } else { lost }
+    }
+
+    /// The refused keys that would have no quorum even if no node had skipped them.
+    pub(crate) fn lost_keys(&self, quorum: usize) -> KeyMask {
         let mut lost = KeyMask::NONE;
-        for key in refused.iter() {
-            if self.result_for(key, quorum) == VoteResult::Rejected {
+        for key in self.refused_keys().iter() {
+            let is_against =
+                |vote: &TallyEntry| vote.refused.contains(key) || (vote.error.is_some() && !vote.granted.contains(key));
+            if self.count_votes(is_against) > self.votes.len() - quorum {
                 lost.insert(key);
             }
         }
-        if lost.is_empty() { refused } else { lost }
+        lost
     }
 
     /// Whether at least `quorum` nodes have recorded the tokens of each key.
@@ -341,6 +348,11 @@ impl TallyEntry {
             latest = latest.max(Some(expiry));
         }
         latest
+    }
+
+    /// Whether the node has refused a key, and has granted none of the others.
+    pub(crate) fn is_plain_refusal(&self) -> bool {
+        !self.refused.is_empty() && self.granted.is_empty() && self.error.is_none()
     }
 
     /// What the node has reported about the key with this index.

@@ -7,8 +7,8 @@ use super::fixture::{Fixture, UNAVAILABLE, config, ms, params};
 use super::node::TestNode;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, LockMode, LossReason, NodeErrorKind,
-    NodeStatus, QueueAction, ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, ServerIdentity,
-    SlotIndex,
+    NodeStatus, QueueAction, ReleaseResult, Request, RequestId, RequestKind, RestartGuard, RetryPolicy, Scope,
+    ServerIdentity, SlotIndex,
 };
 
 const TTL: Duration = ms(10_000);
@@ -56,6 +56,7 @@ impl Fixture {
             id: LockId::NIL,
             tokens: None,
             queue_action: QueueAction::None,
+            scope: Scope::EachKey,
             unless_marked: None,
         };
         self.nodes[0].execute(self.now, &mark);

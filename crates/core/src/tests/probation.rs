@@ -4,7 +4,8 @@
 use super::fixture::{Fixture, ms, params};
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, Membership, MembershipRecord,
-    NodeErrorKind, NodeState, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, ServerIdentity,
+    NodeErrorKind, NodeState, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, Scope,
+    ServerIdentity,
 };
 
 const OLD: Option<u64> = Some(1000);
@@ -54,6 +55,7 @@ impl Fixture {
             id: LockId::NIL,
             tokens: None,
             queue_action: QueueAction::None,
+            scope: Scope::EachKey,
             unless_marked: None,
         };
         self.nodes[node].execute(self.now, &request);

@@ -7,7 +7,7 @@ use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, ms, params, single_
 use crate::key_layout::INTENT_SUFFIX;
 use crate::{
     AcquireParams, ClientEventKind, Command, Config, EngineInput, Keys, LockId, LockMode, LossReason, MAX_NODES,
-    Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy,
+    Membership, MembershipRecord, NodeStatus, QueueAction, Request, RequestId, RequestKind, RetryPolicy, Scope,
     ServerIdentity, SlotIndex,
 };
 
@@ -222,6 +222,7 @@ fn write_other_membership(fixture: &mut Fixture, (node_count, quorum): (u8, u8),
         id: LockId::NIL,
         tokens: None,
         queue_action: QueueAction::None,
+        scope: Scope::EachKey,
         unless_marked: None,
     };
     fixture.nodes[2].execute(fixture.now, &request);

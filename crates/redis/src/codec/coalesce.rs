@@ -6,7 +6,7 @@
 //! A *group* is either a single request, or a run of requests that one eval serves. It is decoded as a whole, and
 //! resent as a whole if necessary.
 
-use quorlock_core::{Command, Request, SharedCommand};
+use quorlock_core::{Command, Request, Scope, SharedCommand};
 use redis::Pipeline;
 
 use super::args::RequestKey;
@@ -26,6 +26,7 @@ pub(crate) struct GroupSize {
 /// An operation whose script takes a list of [`RequestKey`]s, and returns an array with a vote on each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
+    AcquireKeys,
     AcquireFenced,
     Swap,
     StoreTicket,
@@ -40,9 +41,10 @@ pub(super) enum Operation {
 
 impl Operation {
     /// Returns `None` if the request has commands of its own, and is never coalesced.
-    pub(super) fn of(request: &Request) -> Option<Self> {
+    pub(super) fn of(request: &Request, mode: SendMode) -> Option<Self> {
         match request.command {
             Command::Acquire { .. } if request.tokens.is_some() => Some(Self::AcquireFenced),
+            Command::Acquire { .. } if request.scope != Scope::EachKey && !mode.unbatched => Some(Self::AcquireKeys),
             Command::Swap { .. } if !request.id.is_ticket() => Some(Self::Swap),
             Command::Swap { .. } | Command::ReturnTicket { .. } => Some(Self::StoreTicket),
             Command::RecordTokens { .. } => Some(Self::RecordTokens),
@@ -75,7 +77,7 @@ impl Operation {
 
     /// Whether the script returns a single 1 in place of an array of 1s, which costs the server less.
     pub(super) fn abbreviates_grants(self) -> bool {
-        matches!(self, Self::Extend | Self::Shorten | Self::Release)
+        matches!(self, Self::AcquireKeys | Self::Extend | Self::Shorten | Self::Release)
     }
 }
 
@@ -101,7 +103,7 @@ fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<Item = &[Requ
         let mut total_keys = 0;
         let fits = |request: &&Request| {
             total_keys += request.keys.len();
-            total_keys <= MAX_KEYS_PER_EVAL && can_coalesce(first, request)
+            total_keys <= MAX_KEYS_PER_EVAL && can_coalesce(first, request, mode)
         };
         let group_len = if mode.unbatched { 1 } else { remaining.iter().take_while(fits).count().max(1) };
 
@@ -112,9 +114,9 @@ fn coalesce(requests: &[Request], mode: SendMode) -> impl Iterator<Item = &[Requ
 }
 
 /// Whether one eval can serve both requests.
-fn can_coalesce(first: &Request, other: &Request) -> bool {
-    let Some(operation) = Operation::of(first) else { return false };
-    let is_alike = Operation::of(other) == Some(operation)
+fn can_coalesce(first: &Request, other: &Request, mode: SendMode) -> bool {
+    let Some(operation) = Operation::of(first, mode) else { return false };
+    let is_alike = Operation::of(other, mode) == Some(operation)
         && first.unless_marked == other.unless_marked
         && first.queue_action.is_none() == other.queue_action.is_none();
 
@@ -123,15 +125,15 @@ fn can_coalesce(first: &Request, other: &Request) -> bool {
         Operation::Shared(_) => {
             is_alike && first.keys == other.keys && first.keys.single().is_some() && first.unless_marked.is_none()
         }
-        // These scripts serve only one key.
-        Operation::Swap | Operation::StoreTicket => false,
+        // These scripts serve only one lock.
+        Operation::AcquireKeys | Operation::Swap | Operation::StoreTicket => false,
         _ => is_alike,
     }
 }
 
 /// Appends the commands for one group to the pipeline.
 fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
-    let Some(operation) = Operation::of(&group[0]) else {
+    let Some(operation) = Operation::of(&group[0], mode) else {
         return command::encode(&group[0], mode, process_name, pipeline);
     };
 
@@ -139,6 +141,7 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
         group.iter().flat_map(|request| request.keys.iter().map(move |key| RequestKey { request, key })).collect();
     for keys in keys.chunks(operation.keys_per_eval(group, mode)) {
         pipeline.add_command(match operation {
+            Operation::AcquireKeys => command::encode_acquire_keys(&group[0], mode, process_name),
             Operation::AcquireFenced => fencing::encode_acquire(keys, mode, process_name),
             Operation::Swap => fencing::encode_swap(keys[0], mode, process_name),
             Operation::StoreTicket => command::encode_store_ticket(keys[0], mode, process_name),
@@ -169,6 +172,7 @@ pub(super) mod tests {
             id: LockId::NIL,
             tokens: None,
             queue_action: QueueAction::None,
+            scope: Scope::EachKey,
             unless_marked: None,
         }
     }

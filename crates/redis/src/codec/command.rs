@@ -9,12 +9,12 @@ use std::time::Duration;
 use quorlock_core::key_layout::{INTENT_SUFFIX, QUEUE_SUFFIX, SHARED_SUFFIX, TICKET_SUFFIX};
 use quorlock_core::{
     ChannelId, Command, KeyReply, KeyState, MEMBERSHIP_TTL, NodeError, NodeErrorKind, NotALockReason, QueueAction,
-    QueueStatus, Reply, Request, SharedCommand, WaiterId, parse_permit_key,
+    QueueStatus, Reply, Request, Scope, SharedCommand, WaiterId, parse_permit_key,
 };
 use redis::{Cmd, Pipeline, Value};
 
 use super::args::{LockValue, MAX_LOCK_VALUE_LEN, RequestKey, SuffixedKey, WaiterIdArg};
-use super::script::{ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, STORE_TICKET, SendMode};
+use super::script::{ACQUIRE_KEYS, ENQUEUE, EXTEND, NOTIFY_NEXT, RELEASE, SHARED_LOCK, STORE_TICKET, SendMode};
 use super::{fencing, membership};
 use crate::error;
 
@@ -63,6 +63,19 @@ pub(super) fn encode(request: &Request, mode: SendMode, process_name: &str, pipe
         Command::SyncMembership(_) | Command::ReadRecords => membership::encode(request, pipeline),
         _ => unreachable!("{:?} is encoded by its operation", request.command),
     }
+}
+
+/// Encodes one eval of `acquire_keys.lua`.
+pub(super) fn encode_acquire_keys(request: &Request, mode: SendMode, process_name: &str) -> Cmd {
+    let Command::Acquire { ttl_ms } = request.command else { unreachable!("{:?} acquires no keys", request.command) };
+    let capacity = request.keys.iter().map(str::len).sum::<usize>() + process_name.len() + 128;
+    let mut cmd = ACQUIRE_KEYS.eval(mode, request.keys.len(), capacity);
+
+    for key in request.keys.iter() {
+        cmd.arg(key);
+    }
+    cmd.arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms);
+    cmd
 }
 
 /// Encodes one eval of `extend.lua`. The direction is `extend` or `shorten`.
@@ -247,6 +260,10 @@ pub(super) fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
     let reply = match (&request.command, value) {
         (_, Value::ServerError(error)) => Some(KeyReply::Error(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
+        (_, Value::Int(-3)) if request.scope != Scope::EachKey => Some(KeyReply::Skipped),
+        (Command::Acquire { .. }, Value::Int(result @ 0..=1)) if request.scope != Scope::EachKey => {
+            Some(if *result == 1 { KeyReply::Granted } else { KeyReply::Refused })
+        }
         (Command::Repair { .. } | Command::RaiseFence | Command::Swap { .. }, Value::Int(1)) => Some(KeyReply::Granted),
         (Command::Repair { .. } | Command::RaiseFence | Command::Swap { .. }, Value::Int(0)) => Some(KeyReply::Refused),
         (Command::ReturnTicket { .. }, Value::Int(1)) => Some(KeyReply::Granted),

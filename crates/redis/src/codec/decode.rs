@@ -30,7 +30,7 @@ pub(crate) fn decode_group(
         return None;
     }
 
-    let operation = Operation::of(&group[0]);
+    let operation = Operation::of(&group[0], mode);
 
     // If part of a release has taken effect, the resend will find those keys missing, and must not report them as lost.
     // `shared_lock.lua` can fail after it has removed a holder, so even its error does not prove that nothing happened.

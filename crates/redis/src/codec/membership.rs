@@ -178,7 +178,7 @@ pub fn decode_membership_field(name: &str) -> Option<(Membership, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind, Vote};
+    use quorlock_core::{Keys, LockId, QueueAction, RequestId, RequestKind, Scope, Vote};
 
     const FIELD: &str = "3/2/60000/9f3c01aa,b41d77e0/b41d77e0";
 
@@ -197,6 +197,7 @@ mod tests {
             id: LockId::NIL,
             tokens: None,
             queue_action: QueueAction::None,
+            scope: Scope::EachKey,
             unless_marked: None,
         }
     }

@@ -58,6 +58,8 @@ macro_rules! lua_script {
 pub(crate) static EXTEND: LuaScript = lua_script!("read_locks.lua", "extend.lua");
 pub(crate) static RELEASE: LuaScript = lua_script!("read_locks.lua", "notify_head.lua", "release.lua");
 
+pub(crate) static ACQUIRE_KEYS: LuaScript = lua_script!("acquire_keys.lua");
+
 pub(crate) static ACQUIRE_FENCED: LuaScript = lua_script!("acquire_fenced.lua");
 pub(crate) static RECORD_TOKENS: LuaScript = lua_script!("record_tokens.lua");
 
@@ -72,9 +74,10 @@ pub(crate) static ENQUEUE: LuaScript = lua_script!("is_shared.lua", "enqueue.lua
 pub(crate) static NOTIFY_NEXT: LuaScript = lua_script!("is_shared.lua", "notify_head.lua", "notify_next.lua");
 
 /// The scripts that the handshake loads.
-pub(crate) static SCRIPTS: [&LuaScript; 10] = [
+pub(crate) static SCRIPTS: [&LuaScript; 11] = [
     &EXTEND,
     &RELEASE,
+    &ACQUIRE_KEYS,
     &ACQUIRE_FENCED,
     &RECORD_TOKENS,
     &SWAP,

@@ -14,9 +14,9 @@ local LONG_WAIT_US = 200000
 
 -- Other libraries also write ids in hex, but none follows them with a process.
 local function are_all_own_locks()
-  for i = 3, #KEYS do
-    local value = redis.pcall('GET', KEYS[i])
-    if type(value) ~= 'string' or not string.find(value, '^%x+ [^%s@]*@%S*:%d+$') then
+  local values = redis.pcall('MGET', unpack(KEYS, 3))
+  for i = 1, #KEYS - 2 do
+    if not string.find(values[i] or '', '^%x+ [^%s@]*@%S*:%d+$') then
       return false
     end
   end

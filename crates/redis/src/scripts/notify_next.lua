@@ -23,8 +23,10 @@ local function notify_next(queue, first_permit, last_permit, waiter, evict_unres
     return 0
   end
 
+  -- MGET only saves commands. It reports a key of another type as missing, and an ACL may deny it.
+  local values = last_permit > first_permit and redis.pcall('MGET', unpack(KEYS, first_permit, last_permit)) or {}
   for i = first_permit, last_permit do
-    local value = redis.pcall('GET', KEYS[i])
+    local value = values[i - first_permit + 1] or redis.pcall('GET', KEYS[i])
     if not value or not evict_unresponsive and is_shared(value) then
       if evict_unresponsive then
         redis.call('ZREM', queue, head)

@@ -1,7 +1,8 @@
 //! The [time slices](crate::queue::time_slice) of a call's keys.
 
 use super::{LocalQueues, QueueHandle, parse_permit_key};
-use crate::queue::time_slice::TimeSlice;
+use crate::keys::KeyMask;
+use crate::queue::time_slice::{RemoteWaiters, TimeSlice};
 use crate::time::Instant;
 
 impl LocalQueues {
@@ -9,6 +10,16 @@ impl LocalQueues {
     pub(crate) fn time_slice(&self, handle: &QueueHandle) -> TimeSlice {
         let slices = handle.ids().map(|id| self.queues[id].time_slice);
         slices.reduce(TimeSlice::merge).unwrap_or_default()
+    }
+
+    pub(crate) fn keys_with_remote_waiters(&self, handle: &QueueHandle) -> KeyMask {
+        let mut keys = KeyMask::NONE;
+        for (key, id) in handle.ids().enumerate() {
+            if self.queues[id].time_slice.remote_waiters != RemoteWaiters::None {
+                keys.insert(key);
+            }
+        }
+        keys
     }
 
     /// The time slice for a key or one of its permits, if its queue is in use or still cached.
