@@ -24,6 +24,9 @@ use crate::time::Instant;
 pub(super) const HEAD_CHECK_INTERVAL: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_millis(200);
 /// After a split vote, the head of the queue retries with a backoff that doubles at most this many times.
 const MAX_SPLIT_VOTE_BACKOFF_EXP: u32 = 5;
+/// The waiters for a semaphore may choose the same permit, and a call for several keys asks for keys that it has not
+/// queued for. So these lose races even within one queue, and only more losses than this suggest that there are several.
+const EXPECTED_LOST_RACES: u32 = 2;
 /// Waiters stagger their polls by their position in the queue, up to this position.
 const MAX_STAGGER_STEPS: u32 = 50;
 
@@ -53,6 +56,8 @@ pub(super) struct RemoteWait {
     rival_reaction_time: Duration,
     /// How many times in a row the call was next but failed, because votes were split.
     split_votes: u32,
+    /// How many rounds have been refused although they began with an offer.
+    times_overtaken: u32,
 }
 
 /// Where and under which id a call has enqueued itself.
@@ -132,6 +137,7 @@ impl RemoteWait {
             offer: Offer::Awaited,
             rival_reaction_time: Duration::ZERO,
             split_votes: 0,
+            times_overtaken: 0,
         }
     }
 
@@ -223,6 +229,12 @@ impl RemoteWait {
     ) {
         let is_other_key = params.keys.single().is_none() && (refused & self.entries.keys).is_empty();
         if self.offer != Offer::Taken || is_other_key {
+            return;
+        }
+
+        self.times_overtaken += 1;
+        let races_by_design = params.mode.is_semaphore() || params.keys.single().is_none();
+        if races_by_design && self.times_overtaken <= EXPECTED_LOST_RACES {
             return;
         }
         self.entries.uses_all_nodes = true;
