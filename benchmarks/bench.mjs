@@ -3,11 +3,12 @@
 //   npm run bench -- --quick   checks that the benchmarks work, and writes nothing
 
 import { parseArgs } from 'node:util'
+import { benchCrowds } from './crowds.mjs'
 import { benchOrders } from './orders.mjs'
 import { benchQuorum } from './quorum.mjs'
 import { benchShards } from './shards.mjs'
 
-const sections = { orders: benchOrders, quorum: benchQuorum, shards: benchShards }
+const sections = { orders: benchOrders, quorum: benchQuorum, shards: benchShards, crowds: benchCrowds }
 
 const { values, positionals } = parseArgs({
   options: { quick: { type: 'boolean', default: false } },

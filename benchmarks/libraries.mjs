@@ -55,8 +55,7 @@ const refusals = new Set(['LockError', 'TimeoutError', 'LockAcquisitionError'])
  */
 export async function openLibrary(id, { nodes, ttl, keyOf, isPipelined = false }) {
   if (!others[id]) return openOurs(id, { nodes, ttl, keyOf })
-  const clients = nodes.map((url) => new peers.ioredis6.api.Redis(url, { enableAutoPipelining: isPipelined }))
-  await Promise.all(clients.map((client) => once(client, 'ready')))
+  const clients = await connectClients(nodes, { isPipelined })
   const acquire = others[id](clients, { ttl, keyOf })
   return async (slot, held) => {
     for (let refused = 0; ; refused++) {
@@ -69,6 +68,18 @@ export async function openLibrary(id, { nodes, ttl, keyOf, isPipelined = false }
       return refused
     }
   }
+}
+
+/**
+ * Connects the ioredis clients that the other libraries lock with.
+ * @param {string[]} nodes
+ * @param {{ isPipelined: boolean }} options
+ * @returns {Promise<object[]>} one client for each node
+ */
+export async function connectClients(nodes, { isPipelined }) {
+  const clients = nodes.map((url) => new peers.ioredis6.api.Redis(url, { enableAutoPipelining: isPipelined }))
+  await Promise.all(clients.map((client) => once(client, 'ready')))
+  return clients
 }
 
 async function openOurs(id, { nodes, ttl, keyOf }) {

@@ -52,6 +52,13 @@ export const sum = (values) => values.reduce((total, value) => total + value, 0)
 /** A figure in the reply to `INFO`. */
 export const figureOf = (info, name) => Number(info.match(new RegExp(`^${name}:(.+)`, 'm'))[1])
 
+/**
+ * The CPU time that a server has used since it started, in seconds.
+ * @param {string} info its reply to `INFO`
+ * @returns {number}
+ */
+export const cpuSecondsOf = (info) => figureOf(info, 'used_cpu_sys') + figureOf(info, 'used_cpu_user')
+
 /** The sum of a figure of `INFO` over all servers. */
 export async function infoOf(cluster, name) {
   const infos = await cluster.all('INFO')

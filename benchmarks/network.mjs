@@ -6,14 +6,18 @@ import { connect } from 'node:net'
 import { TcpProxy } from '../testbed/proxy.js'
 import { median } from './measurements.mjs'
 
-/** The delay in each direction. Timers are not exact, so the round trip that results is measured. */
+/** The default delay in each direction. Timers are not exact, so the round trip that results is measured. */
 const DELAY_MS = 1
 
-export async function delayNetwork(cluster) {
+/**
+ * @param {import('../testbed/cluster.js').Cluster} cluster
+ * @param {number} [delayMs] in each direction
+ */
+export async function delayNetwork(cluster, delayMs = DELAY_MS) {
   const proxies = await Promise.all(cluster.ports.map((port) => TcpProxy.start(port)))
   for (const proxy of proxies) {
-    proxy.toServer.delay(DELAY_MS)
-    proxy.toClient.delay(DELAY_MS)
+    proxy.toServer.delay(delayMs)
+    proxy.toClient.delay(delayMs)
   }
 
   return {

@@ -7,7 +7,7 @@
 import { startRedisCluster } from '../testbed/redis-cluster.js'
 import { writeShardChart } from './chart.mjs'
 import { startProcess } from './forked.mjs'
-import { figureOf, infoOf, mapValues, medians, showProgress, sum, textTable } from './measurements.mjs'
+import { cpuSecondsOf, figureOf, infoOf, mapValues, medians, showProgress, sum, textTable } from './measurements.mjs'
 import { describeMachine, describeRun, tableOf, writeSection } from './results.mjs'
 import { CLIENT_FILE, clients, PEER, SHARDED } from './shard-client.mjs'
 
@@ -106,7 +106,7 @@ async function measure({ load, cluster, name }, processes, windowMs) {
   await all('close')
 
   const getIncreases = (read) => after.map((info, shard) => read(info) - read(before[shard]))
-  const cpuSeconds = getIncreases((info) => figureOf(info, 'used_cpu_sys') + figureOf(info, 'used_cpu_user'))
+  const cpuSeconds = getIncreases(cpuSecondsOf)
   const commands = getIncreases((info) => figureOf(info, 'total_commands_processed'))
   return {
     cpuUs: (Math.max(...cpuSeconds) * 1e6) / locks,
