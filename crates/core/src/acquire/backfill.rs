@@ -42,6 +42,10 @@ pub(super) struct Backfill {
     awaited_key: Option<usize>,
     /// The part of the last round's lock that has not been released.
     kept: Option<Box<ReplicatedLock>>,
+    /// The last round has let the nodes skip the keys after a refusal.
+    skips_keys: bool,
+    /// The next round must not.
+    needs_each_key: bool,
 }
 
 impl Backfill {
@@ -52,6 +56,8 @@ impl Backfill {
             period_end: now + FIRST_PERIOD,
             awaited_key: None,
             kept: None,
+            skips_keys: false,
+            needs_each_key: false,
         })
     }
 }
@@ -75,16 +81,23 @@ impl Acquisition {
     }
 
     /// Which keys the nodes grant in the next round if they refuse another. A waiter would give back all after that one.
-    ///
-    /// But nodes that refuse different keys, such as leftovers, then defeat a round in which each key could have had a
-    /// quorum. So after a refusal that has left this open, the call takes each key that it can get.
-    pub(super) fn choose_scope(&self, context: &EngineContext) -> Scope {
-        if self.bid.backfill.is_none() || !self.params.mode.is_exclusive() || context.config().fencing {
-            return Scope::EachKey;
-        }
+    pub(super) fn choose_scope(&mut self, context: &EngineContext) -> Scope {
+        let Some(backfill) = &mut self.bid.backfill else { return Scope::EachKey };
 
-        let may_have_won = self.was_refused() && self.bid.round.tally().lost_keys(context.quorum()).is_empty();
-        if may_have_won { Scope::EachKey } else { Scope::UpToRefusal }
+        let may_skip = self.params.mode.is_exclusive() && !context.config().fencing;
+        backfill.skips_keys = may_skip && !core::mem::take(&mut backfill.needs_each_key);
+        if backfill.skips_keys { Scope::UpToRefusal } else { Scope::EachKey }
+    }
+
+    /// Nodes that refuse different keys, such as leftovers, can defeat a round in which each key would have had a
+    /// quorum if none had been skipped. Returns whether that may have happened, and then the next round skips none.
+    pub(super) fn needs_round_for_each_key(&mut self, quorum: usize) -> bool {
+        let tally = self.bid.round.tally();
+        let Some(backfill) = &mut self.bid.backfill else { return false };
+
+        let is_open = tally.has_refusal() && tally.lost_keys(quorum).is_empty() && !self.bid.needs_all_nodes;
+        backfill.needs_each_key = backfill.skips_keys && is_open;
+        backfill.needs_each_key
     }
 
     /// Whether a round that is lost has to go on, because the remaining votes decide which keys the call can keep.

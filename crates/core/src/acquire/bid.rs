@@ -188,7 +188,7 @@ impl Acquisition {
         }
     }
 
-    /// Replaces a round that the call cannot use by one on its own terms. It is still the turn of its process.
+    /// Replaces a round whose result the call cannot use by another. It is still the turn of its process.
     pub(super) fn repeat_round(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.abort_round(context.common);
         context.common.local_queues.unreserve_permit(context.call, &self.queues);

@@ -592,6 +592,7 @@ impl Acquisition {
         match result {
             VoteResult::Pending => NextAction::Wait(self.timer()),
             _ if !self.can_use_round(context.common, result == VoteResult::Granted) => self.repeat_round(context),
+            VoteResult::Rejected if self.needs_round_for_each_key(context.quorum()) => self.repeat_round(context),
             VoteResult::Rejected => self.fail_round(context),
             VoteResult::Granted
                 if context.config().fencing && !self.bid.round.tally().has_recorded_tokens(token_quorum) =>
