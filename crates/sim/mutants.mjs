@@ -516,11 +516,7 @@ export const mutants = {
   ],
   GivesUpSilently: [
     'A waiter that gives up just as it is notified does not pass the notification on.',
-    [
-      'acquire/remote_wait.rs',
-      'self.notify_current_head(context, keys, entered_keys.contains(key_index));',
-      '',
-    ],
+    ['acquire/remote_wait.rs', 'self.notify_current_head(context, keys, entered_keys.contains(key_index));', ''],
     ['engine/notifications.rs', 'self.context.pending.notify(task);', ''],
   ],
   NotifiedWaiterUnwatched: [
@@ -828,6 +824,18 @@ export const mutants = {
   ReceiverStopsAtRefusal: [
     'A receiver takes any refusal in a failed round as proof that the ticket is gone.',
     ['acquire/verdict.rs', 'self.bid.round.is_ticket_gone()', 'self.bid.round.is_ticket_gone() || tally.has_refusal()'],
+  ],
+  BidEndsWithItsCall: [
+    'A call that is cancelled takes its round and its place in the remote queue with it.',
+    ['engine/mod.rs', 'self.leave_bid_to_waiter(platform, &mut acquisition, first_woken);', ''],
+  ],
+  HeirTakesAnyLock: [
+    'A call that has inherited a round takes its lock, whatever mode and TTL that has.',
+    ['acquire/mod.rs', 'self.can_use_round(context.common, result == VoteResult::Granted)', 'true'],
+  ],
+  EachPermitWaiterQueues: [
+    'Each waiter for a semaphore enters the remote queue and polls it, instead of following a delegate.',
+    ['queue/local/delegation.rs', '!handle.mode.is_exclusive()', 'handle.mode.is_shared()'],
   ],
 }
 

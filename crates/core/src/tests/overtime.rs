@@ -50,7 +50,7 @@ impl Fixture {
     }
 
     /// Lets `span_ms` pass, and returns how many rounds node 0 has seen.
-    fn count_rounds(&mut self, span_ms: u64) -> usize {
+    pub(super) fn count_rounds(&mut self, span_ms: u64) -> usize {
         let mut count = 0;
         for _ in 0..span_ms {
             while self.engine.has_requests(0) {
@@ -526,6 +526,21 @@ mod groups {
         fixture.step(EngineInput::Release { slot: third });
         fixture.run_for(ms(1));
         assert_eq!(fixture.engine.resource_counts(), (0, 0));
+    }
+
+    #[test]
+    fn a_follower_inherits_the_attempt_of_a_delegate_that_is_cancelled() {
+        let mut fixture = Fixture::new(3);
+        let delegate = fixture.start_delegate(try_acquire());
+        let [second, third] = [(); 2].map(|()| fixture.acquire(try_acquire()));
+        fixture.free_key("k");
+        fixture.advance_to_attempt();
+
+        fixture.step(EngineInput::Cancel { slot: delegate });
+        fixture.step(EngineInput::Cancel { slot: second });
+        fixture.settle();
+        fixture.drain_events();
+        assert_eq!(fixture.outcomes([third]), [Some(GRANTED)]);
     }
 
     #[test]

@@ -16,6 +16,8 @@ pub(super) struct Processes {
     pub(super) blocked: Vec<usize>,
     /// How many acquire requests node 0 has received from all processes. Tests reset this counter.
     pub(super) acquire_count: usize,
+    /// The requests that all nodes have received. Tests clear this list.
+    pub(super) requests: Vec<Request>,
 }
 
 impl Processes {
@@ -26,8 +28,14 @@ impl Processes {
     /// Process `n` gets the notification channel `n + 1`, unless the nodes have no pub/sub.
     pub(super) fn with_pubsub(count: u64, has_pubsub: bool) -> Self {
         let nodes: Vec<TestNode> = (0..3).map(|_| TestNode::default()).collect();
-        let mut processes =
-            Self { fixtures: Vec::new(), nodes, frozen: Vec::new(), blocked: Vec::new(), acquire_count: 0 };
+        let mut processes = Self {
+            fixtures: Vec::new(),
+            nodes,
+            frozen: Vec::new(),
+            blocked: Vec::new(),
+            acquire_count: 0,
+            requests: Vec::new(),
+        };
 
         for channel_id in 1..=count {
             let mut fixture = Fixture::new(3);
@@ -76,6 +84,7 @@ impl Processes {
                     let is_acquire = |request: &&Request| request.command.is_acquire();
                     self.acquire_count += if node == 0 { requests.iter().filter(is_acquire).count() } else { 0 };
                     self.on(process, |fixture| requests.iter().for_each(|request| fixture.execute(node, request)));
+                    self.requests.extend(requests);
                 }
             }
 

@@ -26,30 +26,41 @@ fn processes_acquire_in_queue_order_and_only_the_notified_one_sends_an_acquire()
 }
 
 #[test]
-fn the_head_notices_within_200_ms_that_the_key_was_deleted() {
-    for count in [2, 4] {
-        let (mut processes, _) = Processes::with_waiters(count, true);
-        processes.advance(ms(700));
-        assert_eq!(processes.take_grants(), []);
+fn the_head_notices_within_200_ms_that_another_library_has_released_the_key() {
+    for held_ms in [700, 900, 1100, 4000] {
+        let mut processes = Processes::new(3);
+        let expiry = processes.fixtures[0].now + ms(30_000);
+        processes.nodes.iter_mut().for_each(|node| node.set_foreign("k", expiry));
+        for process in 0..3 {
+            processes.acquire(process, long_wait("k"));
+            processes.advance(ms(1));
+        }
+        processes.advance(ms(held_ms));
 
         processes.nodes.iter_mut().for_each(|node| node.delete("k"));
         processes.advance(ms(201));
-        assert_eq!(processes.take_only_grant().0, 1);
+        assert_eq!(processes.take_only_grant().0, 0);
     }
 }
 
 #[test]
-fn a_deleted_key_is_also_noticed_within_200_ms_if_its_holder_came_from_the_queue() {
-    for held in [700, 900, 1100] {
-        let (mut processes, first) = Processes::with_waiters(3, true);
-        processes.release(first);
-        assert_eq!(processes.take_only_grant().0, 1);
+fn a_deleted_key_is_noticed_within_2_s_and_sooner_in_a_short_wait() {
+    for (held_ms, limit_ms) in [(150, 201), (700, 701), (2500, 2001)] {
+        for has_holder_queued in [false, true] {
+            let (mut processes, first) = Processes::with_waiters(3, true);
+            if has_holder_queued {
+                processes.release(first);
+                assert_eq!(processes.take_only_grant().0, 1);
+            }
+            processes.advance(ms(held_ms));
 
-        processes.advance(ms(held));
-
-        processes.nodes.iter_mut().for_each(|node| node.delete("k"));
-        processes.advance(ms(201));
-        assert_eq!(processes.take_only_grant().0, 2);
+            processes.nodes.iter_mut().for_each(|node| node.delete("k"));
+            let granted = (0..limit_ms).find_map(|_| {
+                processes.advance(ms(1));
+                processes.take_grants().pop()
+            });
+            assert_eq!(granted.map(|(process, _)| process), Some(1 + usize::from(has_holder_queued)));
+        }
     }
 }
 

@@ -1,0 +1,138 @@
+//! What waiters cost the nodes: behind a busy semaphore, behind a lasting holder, and with many keys.
+
+use super::fixture::{OTHER_LOCK, long_wait, ms, multi_key};
+use super::processes::Processes;
+use crate::{AcquireParams, Command, EngineInput, LockMode, Request};
+
+const LIMIT: usize = 16;
+
+fn permit() -> AcquireParams {
+    AcquireParams { mode: LockMode::Semaphore(LIMIT), ttl: ms(60_000), ..long_wait("k") }
+}
+
+impl Processes {
+    /// Process 0 holds all permits, and process 1 has this many waiters. Also returns the holders.
+    fn with_full_semaphore(waiter_count: usize, has_pubsub: bool) -> (Self, Vec<(usize, u32)>) {
+        let mut processes = Self::with_pubsub(2, has_pubsub);
+        for _ in 0..LIMIT {
+            processes.acquire(0, permit());
+        }
+        let holders = processes.take_grants();
+
+        for _ in 0..waiter_count {
+            processes.acquire(1, permit());
+        }
+        (processes, holders)
+    }
+
+    fn count_requests(&self, is_match: impl Fn(&Command) -> bool) -> usize {
+        self.requests.iter().filter(|request| is_match(&request.command)).count()
+    }
+}
+
+#[test]
+fn a_full_semaphore_costs_as_much_with_many_waiters_as_with_one() {
+    let [one, many] = [1, 200].map(|waiter_count| {
+        let (mut processes, _) = Processes::with_full_semaphore(waiter_count, true);
+        processes.advance(ms(900));
+        processes.requests.len()
+    });
+    assert_eq!(one, many);
+}
+
+#[test]
+fn permits_that_are_released_in_a_row_are_requested_together() {
+    let (mut processes, holders) = Processes::with_full_semaphore(200, true);
+    processes.requests.clear();
+
+    for (_, slot) in holders {
+        processes.on(0, |fixture| fixture.step(EngineInput::Release { slot }));
+    }
+    processes.settle();
+
+    assert_eq!(processes.take_grants().len(), LIMIT);
+    assert_eq!(processes.count_requests(Command::is_acquire), 3 * LIMIT);
+    assert!(processes.count_requests(|command| matches!(command, Command::Enqueue { .. })) <= 1);
+}
+
+#[test]
+fn permits_that_become_free_without_a_notification_are_requested_together() {
+    for has_pubsub in [true, false] {
+        let (mut processes, _) = Processes::with_full_semaphore(200, has_pubsub);
+        processes.nodes.iter_mut().for_each(|node| node.restart_empty());
+        processes.requests.clear();
+
+        let mut grant_count = 0;
+        while grant_count == 0 {
+            processes.advance(ms(1));
+            grant_count = processes.take_grants().len();
+        }
+        assert_eq!(grant_count, LIMIT);
+        assert!(processes.count_requests(|command| matches!(command, Command::Enqueue { .. })) <= 2);
+    }
+}
+
+#[test]
+fn a_handover_to_the_delegate_leaves_its_place_to_the_next_waiter() {
+    let mut processes = Processes::new(2);
+    processes.acquire(1, permit());
+    let own_holder = processes.take_only_grant();
+    for _ in 1..LIMIT {
+        processes.acquire(0, permit());
+    }
+    let other_holder = processes.take_grants()[0];
+    let [first, second, _] = [(); 3].map(|()| processes.acquire(1, permit()));
+
+    processes.requests.clear();
+    processes.release(own_holder);
+    assert_eq!((processes.take_grants(), processes.requests.len()), (vec![(1, first)], 0));
+
+    processes.release(other_holder);
+    assert_eq!(processes.take_grants(), [(1, second)]);
+}
+
+#[test]
+fn waiters_behind_a_lasting_holder_only_poll() {
+    let mut processes = Processes::new(3);
+    for process in 0..3 {
+        processes.acquire(process, AcquireParams { ttl: ms(60_000), ..long_wait("k") });
+        processes.take_grants();
+    }
+    processes.advance(ms(3000));
+
+    processes.requests.clear();
+    processes.advance(ms(10_000));
+    let enqueue_count = processes.count_requests(|command| matches!(command, Command::Enqueue { .. }));
+    assert!((10..=20).contains(&enqueue_count), "two waiters poll every 1 to 2 s, but sent {enqueue_count}");
+}
+
+#[test]
+fn a_call_for_many_keys_reads_awaits_and_notifies_only_those_that_matter() {
+    let names: Vec<String> = (0..64).map(|key| format!("{key:02}")).collect();
+    let mut processes = Processes::new(1);
+    processes.nodes.iter_mut().for_each(|node| node.set_forever("02", OTHER_LOCK));
+
+    let slot = processes.acquire(0, multi_key(&names.iter().map(String::as_str).collect::<Vec<_>>()));
+    processes.on(0, |fixture| fixture.step(EngineInput::Cancel { slot }));
+    processes.settle();
+
+    let keys_of = |is_match: fn(&Command) -> bool| {
+        let requests = processes.requests.iter().filter(|request| is_match(&request.command));
+        let mut keys: Vec<&str> = requests.flat_map(|request: &Request| request.keys.iter()).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    };
+    assert_eq!(keys_of(|command| matches!(command, Command::GetHolder | Command::Enqueue { .. })), ["02"]);
+    assert_eq!(keys_of(|command| matches!(command, Command::NotifyNext { .. })), ["00", "01", "02"]);
+}
+
+#[test]
+fn a_waiter_gets_its_keys_although_two_nodes_each_have_a_leftover_of_another() {
+    let mut processes = Processes::new(1);
+    processes.nodes[0].set_forever("a", OTHER_LOCK);
+    processes.nodes[1].set_forever("b", OTHER_LOCK);
+
+    let slot = processes.acquire(0, multi_key(&["a", "b", "c"]));
+    assert_eq!(processes.take_grants(), [(0, slot)]);
+}

@@ -1,0 +1,115 @@
+//! A call that is cancelled leaves its round and its place in the remote queue to the next call of its process.
+
+use super::fixture::{Fixture, long_wait, ms, multi_key};
+use super::processes::Processes;
+use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, SlotIndex};
+
+const CANCELLED: ClientEventKind = ClientEventKind::Cancelled;
+const GRANTED: ClientEventKind = ClientEventKind::Granted;
+
+fn with_mode(mode: LockMode) -> AcquireParams {
+    AcquireParams { mode, ..long_wait("k") }
+}
+
+fn with_ttl(ttl_ms: u64) -> AcquireParams {
+    AcquireParams { ttl: ms(ttl_ms), renew: true, ..long_wait("k") }
+}
+
+impl Fixture {
+    /// Starts the calls, and cancels all but the last while the first round is in flight. Returns the last call, once
+    /// it has its lock, and how many rounds that has taken.
+    fn cancel_all_but_last(&mut self, calls: Vec<AcquireParams>) -> (SlotIndex, usize) {
+        let mut slots: Vec<_> = calls.into_iter().map(|params| self.acquire(params)).collect();
+        let last = slots.pop().unwrap();
+        for &slot in &slots {
+            self.step(EngineInput::Cancel { slot });
+            assert_eq!(self.drain_events(), [(slot, CANCELLED)]);
+        }
+
+        let round_count = self.count_rounds(1);
+        assert_eq!(self.event_log.last(), Some(&(last, GRANTED)));
+        (last, round_count)
+    }
+}
+
+#[test]
+fn the_round_of_a_cancelled_call_goes_on_for_the_next() {
+    for params in [long_wait("k"), multi_key(&["j", "k"])] {
+        let mut fixture = Fixture::new(3);
+        let (heir, round_count) = fixture.cancel_all_but_last(vec![params; 5]);
+        assert_eq!(round_count, 1);
+
+        fixture.step(EngineInput::Release { slot: heir });
+        fixture.run_for(ms(1));
+        assert_eq!((fixture.count_nodes_with("k"), fixture.engine.resource_counts()), (0, (0, 0)));
+    }
+}
+
+#[test]
+fn the_round_ends_with_the_last_call_that_could_use_it() {
+    let mut fixture = Fixture::new(3);
+    let slots = [(); 3].map(|()| fixture.acquire(long_wait("k")));
+    fixture.deliver(0);
+
+    for (slot, node_count) in slots.into_iter().zip([1, 1, 0]) {
+        fixture.step(EngineInput::Cancel { slot });
+        fixture.deliver(0);
+        assert_eq!(fixture.count_nodes_with("k"), node_count);
+    }
+    fixture.run_for(ms(1));
+    assert_eq!((fixture.count_nodes_with("k"), fixture.engine.resource_counts()), (0, (0, 0)));
+}
+
+#[test]
+fn an_heir_takes_a_lock_with_another_ttl_only_as_it_would_in_a_handover() {
+    for (heir_ttl_ms, expected_round_count) in [(6000, 1), (4000, 2), (20_000, 2)] {
+        let mut fixture = Fixture::new(3);
+        let (heir, round_count) = fixture.cancel_all_but_last(vec![with_ttl(5000), with_ttl(heir_ttl_ms)]);
+        assert_eq!(round_count, expected_round_count, "{heir_ttl_ms}");
+
+        let on_node = fixture.nodes[0].remaining(fixture.now, "k").unwrap();
+        assert!(fixture.remaining(heir) < on_node && on_node <= ms(heir_ttl_ms + 50), "{heir_ttl_ms}: {on_node:?}");
+    }
+}
+
+#[test]
+fn a_writer_does_not_take_the_lock_that_a_reader_has_requested() {
+    let mut fixture = Fixture::new(3);
+    let (_, round_count) = fixture.cancel_all_but_last(vec![with_mode(LockMode::Shared), long_wait("k")]);
+    assert_eq!(round_count, 2);
+}
+
+#[test]
+fn a_round_goes_on_under_a_call_that_cannot_use_it_for_one_that_can() {
+    let mut fixture = Fixture::new(3);
+    let (_, round_count) =
+        fixture.cancel_all_but_last(vec![long_wait("k"), with_mode(LockMode::Shared), long_wait("k")]);
+    assert_eq!(round_count, 1);
+}
+
+#[test]
+fn a_process_keeps_its_place_in_the_remote_queue() {
+    for mode in [LockMode::Exclusive, LockMode::Shared, LockMode::Semaphore(2)] {
+        let mut processes = Processes::new(3);
+        let holder_mode = if mode.is_shared() { LockMode::Exclusive } else { mode };
+        for _ in 0..mode.permit_count() {
+            processes.acquire(0, with_mode(holder_mode));
+        }
+        let holder = processes.take_grants()[0];
+
+        let [first, second, third] = [(); 3].map(|()| processes.acquire(1, with_mode(mode)));
+        processes.advance(ms(1));
+        processes.acquire(2, with_mode(holder_mode));
+        processes.advance(ms(1));
+
+        processes.requests.clear();
+        for slot in [first, second] {
+            processes.on(1, |fixture| fixture.step(EngineInput::Cancel { slot }));
+        }
+        processes.settle();
+        assert_eq!(processes.requests.len(), 0, "{mode:?}");
+
+        processes.release(holder);
+        assert_eq!(processes.take_grants(), [(1, third)], "{mode:?}");
+    }
+}
