@@ -151,7 +151,7 @@ export const mutants = {
     'A failed round does not release its keys on the nodes that granted them.',
     [
       'redlock/round.rs',
-      'lock.maybe_held_on -= self.tally.nodes(|vote| vote.refused == lock.keys.mask());',
+      'lock.maybe_held_on -= self.tally.nodes(TallyEntry::is_plain_refusal);',
       'lock.maybe_held_on = Default::default();',
     ],
   ],

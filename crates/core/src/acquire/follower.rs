@@ -40,8 +40,19 @@ impl Acquisition {
         self.bid.remote.forget_notification();
         self.contended = true;
         self.bid.last_failed_round = None;
+        self.hasten_polling_delegate(context);
         self.phase = Phase::QueuedLocally;
         Some(NextAction::Wait(self.timer()))
+    }
+
+    /// A delegate that polls may have backed off for long, so it polls again within this call's first delay. A stream of
+    /// new followers thus costs one poll for each such delay, however many they are.
+    fn hasten_polling_delegate(&self, context: &mut CallContext<'_>) {
+        if !self.may_be_notified(context.common)
+            && let Some(delegate) = context.common.local_queues.delegate(&self.queues)
+        {
+            context.common.pending.hasten_poll(delegate, context.now() + self.params.retry.delay);
+        }
     }
 
     /// A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would turn
@@ -58,7 +69,7 @@ impl Acquisition {
         let was_follower = core::mem::take(&mut self.is_follower);
         let skips_remote_queue = was_follower
             && self.params.mode.is_shared()
-            && !context.common.local_queues.is_delegate(context.call, &self.queues);
+            && context.common.local_queues.delegate(&self.queues) != Some(context.call);
         if skips_remote_queue {
             self.bid.remote.inherit_notification();
         }

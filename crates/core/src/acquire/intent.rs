@@ -55,7 +55,7 @@ impl IntentLock {
     }
 
     /// Requests the intent lock from `node` for each of the `keys` that has had shared `holders`. The TTL is at most
-    /// the time from the first such request until the call's `deadline`.
+    /// the time from the first such request until the call's `deadline`, which is later if the call is an heir.
     pub(super) fn acquire_if_shared(
         &mut self,
         context: &mut CallContext<'_>,
@@ -77,6 +77,7 @@ impl IntentLock {
 
         // A key whose readers have left stays closed, or readers could starve the call by alternating between its keys.
         for lock in self.locks.values_mut() {
+            lock.raise_ttl(ttl);
             lock.acquire(&mut context.common.redlock, node);
         }
     }

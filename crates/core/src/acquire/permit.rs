@@ -44,6 +44,8 @@ const MAX_UNDECIDED_RETRIES: usize = 3;
 pub(super) struct PermitSearch {
     /// The permit to request in the next round, because it is free or about to expire.
     hint: Option<usize>,
+    /// The last round has requested its permit without a hint.
+    is_guess: bool,
     /// The read that followed the last round covers all permits, not only the requested one.
     is_scanning: bool,
     /// Each node that has replied to the scan, with its state of all permits.
@@ -83,6 +85,7 @@ impl PermitSearch {
 
         debug_assert!(permit < queues.mode.permit_count(), "a hint beyond the call's limit must be ignored");
         queues.permit = permit;
+        self.is_guess = hint != Some(permit);
         Some(key)
     }
 
@@ -213,6 +216,11 @@ impl Acquisition {
         };
         self.bid.keys = key;
         None
+    }
+
+    /// Whether the last round was for a random permit. If such a round wins, many more are likely to be free.
+    pub(crate) fn has_guessed_permit(&self) -> bool {
+        self.bid.permits.is_guess
     }
 
     /// Whether the call is for a semaphore, and knows of a free permit. It takes one that its delegate has to spare.

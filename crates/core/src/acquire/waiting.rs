@@ -100,6 +100,12 @@ impl Acquisition {
         }
     }
 
+    /// Makes a sleeping call poll by `at`, for the sake of a follower.
+    pub(crate) fn poll_by(&mut self, at: Instant) -> NextAction {
+        self.wake_by(SleepTimer::Poll, at);
+        NextAction::Wait(self.timer())
+    }
+
     /// Makes a timer of a sleeping call fire by `at`. Returns whether that is sooner than before.
     fn wake_by(&mut self, timer: SleepTimer, at: Instant) -> bool {
         let Phase::Sleeping(timers) = &mut self.phase else { return false };

@@ -7,7 +7,7 @@
 //! 3. Enqueues, in the order in which they were asked for.
 //! 4. The removal of entries that those enqueues replace. Any earlier, the node would notify the waiter behind the
 //!    entry.
-//! 5. The followers for which their delegate has found permits.
+//! 5. What delegates and followers ask of each other.
 
 use alloc::collections::VecDeque;
 
@@ -15,6 +15,7 @@ use crate::prelude::*;
 use crate::queue::remote::{NotifyTask, PendingEnqueue};
 use crate::redlock::replication::ReplicatedLock;
 use crate::slab::SlotId;
+use crate::time::Instant;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct PendingWork {
@@ -24,6 +25,8 @@ pub(crate) struct PendingWork {
     replaced_entries: Vec<NotifyTask>,
     /// The followers that may go on, in their order.
     followers: Vec<SlotId>,
+    /// The delegates that are to poll, and by when.
+    polls: Vec<(SlotId, Instant)>,
     /// How many releases of tickets have begun, and not ended yet.
     ticket_release_count: usize,
 }
@@ -34,6 +37,7 @@ pub(crate) enum Work {
     Notify(NotifyTask),
     Enqueue(PendingEnqueue),
     Wake(SlotId),
+    PollBy(SlotId, Instant),
 }
 
 /// A lock that no call wants any more, but whose keys the nodes may still have.
@@ -74,6 +78,11 @@ impl PendingWork {
         self.followers.extend(followers);
     }
 
+    /// Asks a delegate to poll by `at`, if it sleeps.
+    pub(crate) fn hasten_poll(&mut self, delegate: SlotId, at: Instant) {
+        self.polls.push((delegate, at));
+    }
+
     /// Takes the work that has to be done first.
     pub(crate) fn next(&mut self) -> Option<Work> {
         self.next_release()
@@ -82,6 +91,7 @@ impl PendingWork {
             .or_else(|| self.enqueues.pop_front().map(Work::Enqueue))
             .or_else(|| self.replaced_entries.pop().map(Work::Notify))
             .or_else(|| self.followers.pop().map(Work::Wake))
+            .or_else(|| self.polls.pop().map(|(delegate, at)| Work::PollBy(delegate, at)))
     }
 
     /// Takes a release. Those come first, so they may be begun ahead of the other work.

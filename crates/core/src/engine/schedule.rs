@@ -31,6 +31,7 @@ impl Engine {
                     Work::Notify(task) => self.start_notify_task(task),
                     Work::Enqueue(enqueue) => enqueue.send(&mut self.context.redlock),
                     Work::Wake(call) => self.runnable.push(call),
+                    Work::PollBy(call, at) => self.hasten_poll(platform, call, at),
                 }
             }
 
@@ -41,6 +42,12 @@ impl Engine {
             } else {
                 return;
             }
+        }
+    }
+
+    fn hasten_poll(&mut self, platform: &mut dyn Platform, call: SlotId, at: Instant) {
+        if matches!(self.slots.get(call), Some(SlotState::Acquiring(delegate)) if delegate.is_asleep()) {
+            self.step_acquisition(platform, call, |delegate, _| delegate.poll_by(at));
         }
     }
 

@@ -304,6 +304,11 @@ impl ReplicatedLock {
         self.ttl = ttl;
     }
 
+    /// Makes the next requests ask for at least this ttl.
+    pub(crate) fn raise_ttl(&mut self, ttl: Duration) {
+        self.ttl = self.ttl.max(ttl);
+    }
+
     /// Stops extending the lock, and makes the keys last at least until `hold_until`.
     pub(crate) fn hold_for_ttl(&mut self, context: &RedlockContext, ttl: Duration) {
         debug_assert!(self.hold_until.is_some(), "only a lock with `hold_until` can be held for its ttl");

@@ -2,7 +2,7 @@
 
 use super::fixture::{OTHER_LOCK, long_wait, ms, multi_key};
 use super::processes::Processes;
-use crate::{AcquireParams, Command, EngineInput, LockMode, Request};
+use crate::{AcquireParams, Command, EngineInput, LockMode, Request, RetryPolicy};
 
 const LIMIT: usize = 16;
 
@@ -70,6 +70,64 @@ fn permits_that_become_free_without_a_notification_are_requested_together() {
         assert_eq!(grant_count, LIMIT);
         assert!(processes.count_requests(|command| matches!(command, Command::Enqueue { .. })) <= 2);
     }
+}
+
+#[test]
+fn a_poll_that_wins_a_random_permit_lets_all_followers_try() {
+    let (mut processes, holders) = Processes::with_full_semaphore(LIMIT, false);
+    holders.into_iter().for_each(|holder| processes.release(holder));
+
+    let fixture = &mut processes.fixtures[1];
+    fixture.advance(ms(30_000));
+    processes.on(1, |fixture| (0..3).for_each(|node| fixture.deliver(node)));
+
+    // The quorum for the poll has come from the first two nodes.
+    assert_eq!(processes.fixtures[1].take_commands(0).len(), LIMIT - 1);
+}
+
+#[test]
+fn a_new_call_does_not_wait_for_the_long_backoff_of_a_delegate_that_polls() {
+    let (mut processes, holders) = Processes::with_full_semaphore(1, false);
+    holders.into_iter().for_each(|holder| processes.release(holder));
+
+    processes.acquire(1, AcquireParams { retry: RetryPolicy::new(ms(1000), ms(50), ms(1000)), ..permit() });
+    processes.advance(ms(50));
+    assert_eq!(processes.take_grants().len(), 2);
+}
+
+#[test]
+fn a_waiter_does_not_follow_a_delegate_whose_permit_a_try_lock_has_taken() {
+    let permit = || AcquireParams { mode: LockMode::Semaphore(3), ..permit() };
+    let mut processes = Processes::new(2);
+    for _ in 0..3 {
+        processes.acquire(0, permit());
+    }
+    let holders = processes.take_grants();
+    let [_, second, _] = [(); 3].map(|()| processes.acquire(1, permit()));
+
+    let keys = ["k", "k:quorlock:permit:1", "k:quorlock:permit:2"];
+    let find_key = |processes: &Processes, holder: usize| {
+        let locks = processes.fixtures[0].engine.locks(processes.fixtures[0].now, 0);
+        let id = processes.requests.iter().filter(|request| request.command.is_acquire()).nth(3 * holder).unwrap().id;
+        keys[locks.iter().find(|lock| lock.id == id).unwrap().permit]
+    };
+    let [try_key, _, lost_key] = [0, 1, 2].map(|holder| find_key(&processes, holder));
+    processes.nodes.iter_mut().for_each(|node| node.delete(try_key));
+    processes.acquire(1, AcquireParams { retry: RetryPolicy::NO_WAIT, ..permit() });
+    assert_eq!(processes.take_grants().len(), 1);
+
+    // Two permits are released in a row, but a rival is faster for the second.
+    let expiry = processes.fixtures[0].now + ms(100);
+    processes.on(0, |fixture| {
+        holders[1..].iter().for_each(|&(_, slot)| fixture.step(EngineInput::Release { slot }));
+        fixture.settle();
+    });
+    processes.nodes.iter_mut().for_each(|node| node.set(lost_key, OTHER_LOCK, expiry));
+    processes.settle();
+    assert_eq!(processes.take_grants().len(), 1);
+
+    processes.advance(ms(110));
+    assert_eq!(processes.take_grants(), [(1, second)]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::fixture::{Fixture, long_wait, ms, multi_key};
 use super::processes::Processes;
-use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, SlotIndex};
+use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, RetryPolicy, SlotIndex};
 
 const CANCELLED: ClientEventKind = ClientEventKind::Cancelled;
 const GRANTED: ClientEventKind = ClientEventKind::Granted;
@@ -112,4 +112,19 @@ fn a_process_keeps_its_place_in_the_remote_queue() {
         processes.release(holder);
         assert_eq!(processes.take_grants(), [(1, third)], "{mode:?}");
     }
+}
+
+#[test]
+fn an_heir_renews_the_intent_lock_for_its_own_wait() {
+    let wait_for = |wait_ms| AcquireParams { retry: RetryPolicy::new(ms(wait_ms), ms(50), ms(1000)), ..long_wait("k") };
+    let mut processes = Processes::new(2);
+    processes.acquire(0, with_mode(LockMode::Shared));
+    processes.take_grants();
+
+    let [first, _] = [60, 4000].map(|wait_ms| processes.acquire(1, wait_for(wait_ms)));
+    processes.on(1, |fixture| fixture.step(EngineInput::Cancel { slot: first }));
+    processes.advance(ms(600));
+
+    let remaining = processes.nodes[0].remaining(processes.fixtures[0].now, "k:quorlock:intent");
+    assert!(remaining > Some(ms(3000)), "{remaining:?}");
 }

@@ -67,6 +67,8 @@ pub(super) fn cancel_at_same_age(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<O
 
     let (exclusive, shared, permit) = (LockMode::Exclusive, LockMode::Shared, LockMode::Semaphore(2));
     let modes = rng.pick(&[[exclusive; 2], [exclusive; 2], [shared; 2], [permit; 2], [exclusive, shared]]);
+    // The package refuses shared locks beside fencing.
+    plan.config.fencing &= !modes.contains(&shared);
     let ttls = if modes[0] == modes[1] && rng.percent(30) { [4, 5] } else { [5; 2] };
     let keys = if modes == [exclusive; 2] && rng.percent(40) { 0b11 } else { 1 };
 

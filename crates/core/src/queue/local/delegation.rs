@@ -76,10 +76,22 @@ impl LocalQueues {
         delegation.map(|delegation| delegation.followers.insert(order, call)).is_some()
     }
 
-    /// Makes a call that has to wait for another process the delegate, unless its mode has one already.
+    /// Makes a call that has to wait for another process the delegate, unless its mode has one already. It
+    /// replaces one that is no longer eligible, for example because a try-lock has taken a permit, and so would not start.
     pub(crate) fn offer_delegate(&mut self, call: SlotId, handle: &QueueHandle) {
-        if let Some(id) = delegation_queue(handle) {
-            self.queues[id].delegations.entry(handle.mode).or_insert_with(|| Delegation::new(call));
+        let Some(id) = delegation_queue(handle) else { return };
+        let has_turn = |delegation: &Delegation| self.queues[id].is_eligible(self.order(delegation.delegate));
+        if self.delegation(handle).is_some_and(has_turn) {
+            return;
+        }
+        self.queues[id].delegations.entry(handle.mode).or_insert_with(|| Delegation::new(call)).delegate = call;
+    }
+
+    /// Lets all followers of this call go on, because many permits seem to be free.
+    pub(crate) fn dismiss_followers(&mut self, call: SlotId, handle: &QueueHandle, runnable: &mut Vec<SlotId>) {
+        if let Some(delegation) = self.delegation_mut(handle).filter(|delegation| delegation.delegate == call) {
+            // The engine takes calls from the end of `runnable`.
+            runnable.extend(core::mem::take(&mut delegation.followers).into_values().rev());
         }
     }
 
@@ -92,8 +104,8 @@ impl LocalQueues {
         }
     }
 
-    pub(crate) fn is_delegate(&self, call: SlotId, handle: &QueueHandle) -> bool {
-        self.delegation(handle).is_some_and(|delegation| delegation.delegate == call)
+    pub(crate) fn delegate(&self, handle: &QueueHandle) -> Option<SlotId> {
+        self.delegation(handle).map(|delegation| delegation.delegate)
     }
 
     pub(crate) fn first_follower(&self, handle: &QueueHandle) -> Option<SlotId> {
