@@ -147,6 +147,8 @@ pub(crate) struct Simulation {
     pub(crate) dead_holders: Vec<DeadHolder>,
     /// For `tokens_increase` and `tokens_unique`: the fencing tokens of all holders so far, by permit index.
     pub(crate) tokens: BTreeMap<usize, BTreeSet<u64>>,
+    /// For `expires_after_crash`: when a request has last been sent that may set the ttl of a lock, by its id.
+    pub(crate) ttl_sent_at: BTreeMap<[u8; 16], Time>,
     /// For `no_lost_rounds` and `no_jam`: when each round began, by its lock id.
     pub(crate) round_starts: BTreeMap<[u8; 16], Time>,
     /// For `progress`: since when each key has been free although a call waits for it.
@@ -210,6 +212,7 @@ impl Simulation {
             hold_until: BTreeMap::new(),
             dead_holders: Vec::new(),
             tokens: BTreeMap::new(),
+            ttl_sent_at: BTreeMap::new(),
             round_starts: BTreeMap::new(),
             idle_since: [None; _],
             free_since: [0; _],

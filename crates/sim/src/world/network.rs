@@ -110,6 +110,7 @@ impl Simulation {
             self.calls.note_extension(now, request.id, seq, now + remaining);
         }
 
+        self.ttl_sent_at.insert(*request.id.as_bytes(), now);
         self.note_round_rule(process, &request);
         self.check_round_can_win(process, node, &request);
 

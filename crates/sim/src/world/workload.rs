@@ -241,6 +241,7 @@ impl Simulation {
         }
 
         if is_held {
+            self.note_holder(self.calls.process(index), self.calls.all[index].op.keys);
             self.observe_end_of_hold(index);
         }
 
