@@ -9,7 +9,8 @@ import { validateCallback } from '../errors/validate'
 import type { Lease } from '../lock/lease'
 import { type LockCallback, Refusal } from '../lock/source'
 import { DEFAULT_HOLD_OPTIONS, type LockRequest, parseRequest } from '../options/request'
-import { getTryPeriodMs, MIN_TRY_PERIOD_MS, withWait } from '../options/retry'
+import { getTryPeriodMs, withWait } from '../options/retry'
+import { loadNative } from '../runtime/load-native'
 import { getAbortReason } from '../runtime/abort-listeners'
 import type { LockKey, WithLockOptions } from '../types'
 import { type CallContext, reportFailure, startTrace, tryLock } from './context'
@@ -111,8 +112,8 @@ async function replaceStaleLease(
 
   // Nobody else is known to do the work, so `tryWithLock` keeps trying beyond its wait, as it does after a split vote.
   const isSkippable = method === 'tryWithLock'
-  const tryPeriodMs = request.hasOwnWait ? MIN_TRY_PERIOD_MS : getTryPeriodMs(settings.retry)
-  const overtimeMs = isSkippable ? tryPeriodMs : 0
+  const tryPeriodMs = request.hasOwnWait ? 0 : getTryPeriodMs(settings.retry)
+  const overtimeMs = isSkippable ? Math.max(tryPeriodMs, loadNative().MIN_OVERTIME_MS) : 0
   const waitMs = isSkippable && !request.hasOwnWait ? 0 : (request.retry ?? settings.retry).wait
   const remainingMs = Math.floor(waitMs - (settings.clock.now() - startedAt))
   if (remainingMs + overtimeMs <= 0) throw lostBeforeUseError(key, attempts)

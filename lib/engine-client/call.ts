@@ -6,16 +6,16 @@ import type { LockKey } from '../types'
 import type { ResolverOwner, Settle } from './resolvers'
 
 /** Contention rejects a call of the kind `acquire`, whereas it resolves one of the kind `try` with a `Refusal`. */
-export type CallKind = 'acquire' | 'try' | 'connect' | 'inspect'
+export type OperationKind = 'acquire' | 'try' | 'connect' | 'inspect'
 
 /** What a call was trying to do, as error messages put it. */
 export const OPERATION_NAMES = { acquire: 'lock', try: 'lock', connect: 'connect', inspect: 'inspect' } as const
 
-export type Operation = (typeof OPERATION_NAMES)[CallKind]
+export type Operation = (typeof OPERATION_NAMES)[OperationKind]
 
 /** A call that waits for its completion. Its fields use `declare`, so that each is written only once. */
 export class Call implements AbortSubscriber, ResolverOwner {
-  declare readonly kind: CallKind
+  declare readonly kind: OperationKind
   /** Undefined only for `connect`. */
   declare readonly key: LockKey | undefined
   /** The TTL of the lock, or the timeout of `connect`, in milliseconds. */
@@ -30,7 +30,7 @@ export class Call implements AbortSubscriber, ResolverOwner {
   declare startedAt: number
   declare signal: AbortSignalLike | null
 
-  constructor(kind: CallKind, key: LockKey | undefined, ttl: number, request: LockRequest | null) {
+  constructor(kind: OperationKind, key: LockKey | undefined, ttl: number, request: LockRequest | null) {
     this.kind = kind
     this.key = key
     this.ttl = ttl

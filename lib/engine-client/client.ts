@@ -22,7 +22,7 @@ import type { Clock } from '../runtime/clock'
 import { isFirstWarning, warnInternal } from '../runtime/warnings'
 import { isTicketFor, toTicketConfig } from '../storage/ticket'
 import type { CloseOptions, HeldLock, Inspection, LockKey, LostReason, Stats } from '../types'
-import { Call, type CallKind, isQuery, OPERATION_NAMES, type Operation } from './call'
+import { Call, type OperationKind, isQuery, OPERATION_NAMES, type Operation } from './call'
 import { Closer, DEFAULT_CLOSE_TIMEOUT_MS } from './closer'
 import { type ClientEntry, type CompletionQueue, openCompletionQueue, type Recipient } from './completion-queue'
 import { startDebugLog } from './debug-log'
@@ -202,7 +202,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
    * Queues an acquire in the addon, and returns its slot. Passing objects to native code is slow, so the usual calls
    * for one key have functions of their own, which take only numbers and the key.
    */
-  #sendAcquire(kind: CallKind, request: LockRequest): number {
+  #sendAcquire(kind: OperationKind, request: LockRequest): number {
     const { key, keys, ttl, retry, renew, guardedTtl, isLeadership, holdOptions } = request
     const { holdForTtl, shared, limit, maxHold, ticket } = holdOptions
     const flags =
@@ -230,7 +230,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   /** Stores a call that the addon has accepted under its slot, and returns the promise that its completion settles. */
   #track<T>(
-    kind: CallKind,
+    kind: OperationKind,
     key: LockKey | undefined,
     ttl: number,
     slot: number,

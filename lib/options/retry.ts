@@ -16,9 +16,6 @@ export interface RetryPolicy {
   readonly retryDelayMax: number
 }
 
-/** A try-lock that knows of no holder keeps trying for at least this long. */
-export const MIN_TRY_PERIOD_MS = 1000
-
 export const DEFAULT_RETRY = Object.freeze({
   // Many HTTP routers give up after 30 s, so a call waits a little less than that for other holders.
   wait: 25_000,
@@ -75,9 +72,9 @@ export function withWait(request: LockRequest, settings: Settings, wait: number)
 
 /**
  * For how long a try-lock without a wait of its own keeps trying while nobody is known to hold the lock. Such a call
- * would rather do without the lock, so the period is finite even if the instance's `wait` is not.
+ * would rather do without the lock, so the period is finite even if the instance's `wait` is not. The addon raises
+ * it to `MIN_OVERTIME_MS`.
  */
 export function getTryPeriodMs({ outageWait, wait }: RetryPolicy): number {
-  const periodMs = outageWait ?? (wait === Infinity ? DEFAULT_RETRY.outageWait : wait)
-  return Math.max(periodMs, MIN_TRY_PERIOD_MS)
+  return outageWait ?? (wait === Infinity ? DEFAULT_RETRY.outageWait : wait)
 }

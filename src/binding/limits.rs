@@ -25,3 +25,7 @@ pub const COLD_START_WINDOW_MS: u32 = quorlock_core::COLD_START_WINDOW.as_millis
 /// Clocks that differ by no more than this count as equal.
 #[napi]
 pub const CLOCK_TOLERANCE_MS: u32 = (quorlock_client::CLOCK_TOLERANCE_US / 1000) as u32;
+
+/// A try-lock that knows of no holder keeps trying for at least this long.
+#[napi]
+pub const MIN_OVERTIME_MS: u32 = quorlock_core::Overtime::MIN_DURATION.as_millis() as u32;

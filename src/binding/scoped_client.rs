@@ -20,7 +20,7 @@ pub(super) struct Scope {
 
 impl Scope {
     pub(super) fn new(config: &ClientConfig) -> Self {
-        let try_period = duration_from_ms(config.try_period);
+        let try_period = duration_from_ms(config.try_period).max(Overtime::MIN_DURATION);
         Self { prefix: config.key_prefix.clone(), retry: config.retry.into(), try_period }
     }
 }
