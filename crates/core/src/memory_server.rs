@@ -184,22 +184,36 @@ impl MemoryServer {
         }
     }
 
-    /// Mirrors `acquire_keys.lua`, in which an error fails all keys.
+    /// Mirrors the scripts that acquire several keys together, in which an error fails all keys.
     fn acquire_in_scope(&mut self, now_us: u64, request: &Request) -> Reply {
-        let mut is_taking = true;
-        let execute = |key: Arc<str>| {
-            if self.locks.contains_key(&key) {
-                is_taking = false;
-                KeyReply::Refused
-            } else if is_taking {
-                self.execute_on_key(now_us, &key, request)
-            } else {
-                KeyReply::Skipped
-            }
-        };
+        let refusals: Vec<_> = request.keys.iter().map(|key| self.find_refusal(key, request)).collect();
+        let mut is_taking = request.scope == Scope::UpToRefusal || refusals.iter().all(Option::is_none);
 
-        let reply: Reply = request.keys.iter_arcs().map(execute).collect();
+        let execute = |(key, refusal): (Arc<str>, Option<KeyReply>)| {
+            is_taking &= refusal.is_none();
+            if is_taking { self.execute_on_key(now_us, &key, request) } else { refusal.unwrap_or(KeyReply::Skipped) }
+        };
+        let reply: Reply = request.keys.iter_arcs().zip(refusals).map(execute).collect();
         reply.error().cloned().map_or(reply, Reply::from_error)
+    }
+
+    /// How such a script would refuse one of the keys, if it can tell before it writes.
+    fn find_refusal(&self, key: &str, request: &Request) -> Option<KeyReply> {
+        let is_shared = matches!(request.command, Command::Shared(_));
+
+        match self.locks.get(key).map(|entry| &entry.value) {
+            // `acquire_fenced.lua` reads with `MGET`, to which a key of another type is missing.
+            Some(StoredValue::List) if request.tokens.is_some() => None,
+            None | Some(StoredValue::Shared(_)) if is_shared => {
+                self.has_intent_lock(key).then_some(KeyReply::BehindWriter)
+            }
+            None => None,
+            Some(_) => Some(KeyReply::Refused),
+        }
+    }
+
+    fn has_intent_lock(&self, key: &str) -> bool {
+        self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}"))
     }
 
     /// Executes a command that treats each of its keys separately.
@@ -416,9 +430,9 @@ impl MemoryServer {
         }
 
         let respects_intent = matches!(command, SharedCommand::Acquire { .. }) && !bypasses_intent;
-        if respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}")) {
+        if respects_intent && self.has_intent_lock(key) {
             self.shared_holders.insert(key.clone(), shared_holders);
-            return KeyReply::Refused;
+            return KeyReply::BehindWriter;
         }
 
         let needs_memory = if current.is_some() {

@@ -219,6 +219,8 @@ pub enum Scope {
     /// The keys that sort before the first refusal, which are all that a waiter would keep. Only for exclusive locks
     /// without fencing tokens.
     UpToRefusal,
+    /// None. A call that does not wait has no use for some of its keys, and others would take it for their holder.
+    AllOrNone,
 }
 
 /// What a node does about the waiters for a request's keys, in addition to the request's [`Command`].
@@ -399,6 +401,8 @@ pub struct Vote {
     pub granted: KeyMask,
     /// The keys that are held by another lock, or missing.
     pub refused: KeyMask,
+    /// The keys in `refused` that a reader could have had, but for a writer's intent lock.
+    pub behind_writer: KeyMask,
     pub error: Option<NodeError>,
     /// The keys in `granted` for which the node has not recorded the proposed fencing tokens.
     pub unrecorded: KeyMask,
@@ -418,6 +422,7 @@ impl Vote {
         Self {
             granted,
             refused,
+            behind_writer: KeyMask::NONE,
             error: None,
             unrecorded: KeyMask::NONE,
             token_rejection: None,
@@ -442,6 +447,10 @@ impl Vote {
         match reply {
             KeyReply::Granted => self.granted.insert(key),
             KeyReply::Refused => self.refused.insert(key),
+            KeyReply::BehindWriter => {
+                self.refused.insert(key);
+                self.behind_writer.insert(key);
+            }
             KeyReply::Revoked => {
                 self.refused.insert(key);
                 self.is_revoked = true;
@@ -515,6 +524,8 @@ pub enum KeyReply {
     Granted,
     /// The key is held by another lock, or the request's lock did not hold it.
     Refused,
+    /// Refused to a reader, because the key has an intent lock.
+    BehindWriter,
     /// Refused, because an operator has overwritten the key with the value that revokes a lock.
     Revoked,
     /// Refused, because the lock lacks the key, and the node may have granted it to another client since its restart.

@@ -419,12 +419,14 @@ impl ServerPair {
                 |key: &str| batch.iter().filter(|other| other.keys.iter().any(|own| own == key)).count() == 1;
             // An error would make the real connection resend the request for each key.
             let has_scope = request.keys.len() > 1 && !self.simulated.is_oom && rng.percent(60);
+            let is_shared_acquire = matches!(request.command, Command::Shared(SharedCommand::Acquire { .. }));
 
-            if matches!(request.command, Command::Shared(SharedCommand::Acquire { .. })) && rng.percent(50) {
+            if has_scope && (is_shared_acquire || matches!(request.command, Command::Acquire { .. })) {
+                let may_take_some = !is_shared_acquire && request.tokens.is_none() && rng.percent(50);
+                batch[index].scope = if may_take_some { Scope::UpToRefusal } else { Scope::AllOrNone };
+            } else if is_shared_acquire && rng.percent(50) {
                 let keys = KeyMask::from_bits(rng.between(1, (1 << request.keys.len()) - 1));
                 batch[index].queue_action = QueueAction::BypassIntent(keys);
-            } else if matches!(request.command, Command::Acquire { .. }) && request.tokens.is_none() && has_scope {
-                batch[index].scope = Scope::UpToRefusal;
             } else if request.command.is_release() && rng.percent(70) && request.keys.iter().all(occurs_once) {
                 batch[index].queue_action = if rng.percent(50) {
                     QueueAction::NotifyNext

@@ -80,9 +80,13 @@ impl Acquisition {
         if self.bid.round_number == 0 && !wanted.is_empty() { wanted } else { self.params.keys.mask() }
     }
 
-    /// Which keys the nodes grant in the next round if they refuse another. A waiter would give back all after that one.
+    /// Which keys the nodes grant in the next round if they refuse another. A waiter would give back all after that one,
+    /// and any other call all of them.
     pub(super) fn choose_scope(&mut self, context: &EngineContext) -> Scope {
-        let Some(backfill) = &mut self.bid.backfill else { return Scope::EachKey };
+        if self.params.keys.single().is_some() {
+            return Scope::EachKey;
+        }
+        let Some(backfill) = &mut self.bid.backfill else { return Scope::AllOrNone };
 
         let may_skip = self.params.mode.is_exclusive() && !context.config().fencing;
         backfill.skips_keys = may_skip && !core::mem::take(&mut backfill.needs_each_key);

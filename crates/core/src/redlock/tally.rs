@@ -56,12 +56,14 @@ impl Tally {
         let vote = &mut self.votes[node];
         vote.granted = granted & self.all_keys;
         vote.refused = (refused & self.all_keys) - granted;
+        vote.behind_writer = KeyMask::NONE;
         vote.replied = true;
         vote.error = error;
     }
 
     pub(crate) fn record_vote(&mut self, node: usize, vote: &Vote) {
         self.record(node, vote.granted, vote.refused, vote.error.clone());
+        self.votes[node].behind_writer = vote.behind_writer;
     }
 
     /// Replaces the grants of each node for which `node_error` returns an error with that error.
@@ -317,6 +319,8 @@ pub(crate) struct TallyEntry {
     /// The keys that the node granted or, for a held lock, still has.
     pub(crate) granted: KeyMask,
     pub(crate) refused: KeyMask,
+    /// The keys that the node refused to a reader because of an intent lock.
+    pub(crate) behind_writer: KeyMask,
     /// The keys that the node granted, and whose fencing tokens it recorded if there were any.
     pub(crate) tokens_recorded: KeyMask,
     /// The vote is no longer outstanding. This includes a node that has timed out or was not sent the request.

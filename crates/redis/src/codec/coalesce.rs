@@ -27,6 +27,7 @@ pub(crate) struct GroupSize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
     AcquireKeys,
+    AcquireAllShared,
     AcquireFenced,
     Swap,
     StoreTicket,
@@ -42,9 +43,12 @@ pub(super) enum Operation {
 impl Operation {
     /// Returns `None` if the request has commands of its own, and is never coalesced.
     pub(super) fn of(request: &Request, mode: SendMode) -> Option<Self> {
+        let has_scope = command::effective_scope(request, mode) != Scope::EachKey;
+
         match request.command {
             Command::Acquire { .. } if request.tokens.is_some() => Some(Self::AcquireFenced),
-            Command::Acquire { .. } if request.scope != Scope::EachKey && !mode.unbatched => Some(Self::AcquireKeys),
+            Command::Acquire { .. } if has_scope => Some(Self::AcquireKeys),
+            Command::Shared(_) if has_scope => Some(Self::AcquireAllShared),
             Command::Swap { .. } if !request.id.is_ticket() => Some(Self::Swap),
             Command::Swap { .. } | Command::ReturnTicket { .. } => Some(Self::StoreTicket),
             Command::RecordTokens { .. } => Some(Self::RecordTokens),
@@ -126,7 +130,8 @@ fn can_coalesce(first: &Request, other: &Request, mode: SendMode) -> bool {
             is_alike && first.keys == other.keys && first.keys.single().is_some() && first.unless_marked.is_none()
         }
         // These scripts serve only one lock.
-        Operation::AcquireKeys | Operation::Swap | Operation::StoreTicket => false,
+        Operation::AcquireKeys | Operation::AcquireAllShared | Operation::Swap | Operation::StoreTicket => false,
+        Operation::AcquireFenced => is_alike && [first.scope, other.scope] == [Scope::EachKey; 2],
         _ => is_alike,
     }
 }
@@ -142,6 +147,7 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
     for keys in keys.chunks(operation.keys_per_eval(group, mode)) {
         pipeline.add_command(match operation {
             Operation::AcquireKeys => command::encode_acquire_keys(&group[0], mode, process_name),
+            Operation::AcquireAllShared => command::encode_acquire_all_shared(&group[0], mode, process_name),
             Operation::AcquireFenced => fencing::encode_acquire(keys, mode, process_name),
             Operation::Swap => fencing::encode_swap(keys[0], mode, process_name),
             Operation::StoreTicket => command::encode_store_ticket(keys[0], mode, process_name),

@@ -32,6 +32,16 @@ pub(crate) fn effective_queue_action(request: &Request, mode: SendMode) -> Queue
     if mode.unbatched { QueueAction::None } else { request.queue_action }
 }
 
+/// The scope that is sent with a request. After an error, each key is requested by itself.
+pub(super) fn effective_scope(request: &Request, mode: SendMode) -> Scope {
+    if mode.unbatched { Scope::EachKey } else { request.scope }
+}
+
+/// The last argument of the scripts that acquire exclusive keys. `None` adds no argument.
+pub(super) fn scope_arg(request: &Request, mode: SendMode) -> Option<&'static str> {
+    (effective_scope(request, mode) == Scope::AllOrNone).then_some("all")
+}
+
 /// Appends the commands of a request that has no [`Operation`](super::coalesce::Operation).
 pub(super) fn encode(request: &Request, mode: SendMode, process_name: &str, pipeline: &mut Pipeline) {
     match request.command {
@@ -74,7 +84,23 @@ pub(super) fn encode_acquire_keys(request: &Request, mode: SendMode, process_nam
     for key in request.keys.iter() {
         cmd.arg(key);
     }
-    cmd.arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms);
+    cmd.arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms).arg(scope_arg(request, mode));
+    cmd
+}
+
+/// Encodes one eval of `shared_lock.lua` that acquires all keys of a request, or none.
+pub(super) fn encode_acquire_all_shared(request: &Request, mode: SendMode, process_name: &str) -> Cmd {
+    let Command::Shared(SharedCommand::Acquire { ttl_ms }) = request.command else {
+        unreachable!("{:?} acquires no shared keys", request.command)
+    };
+    debug_assert!(request.queue_action.is_none(), "a call that does not wait bypasses no intent lock");
+    let capacity = request.keys.iter().map(|key| 3 * key.len() + 32).sum::<usize>() + process_name.len() + 128;
+    let mut cmd = SHARED_LOCK.eval(mode, 3 * request.keys.len(), capacity);
+
+    for key in request.keys.iter() {
+        cmd.arg(key).arg(SuffixedKey(key, SHARED_SUFFIX)).arg(SuffixedKey(key, INTENT_SUFFIX));
+    }
+    cmd.arg("acquire_all").arg(1).arg(LockValue { id: request.id, process_name, shared: true }).arg(ttl_ms);
     cmd
 }
 
@@ -261,6 +287,7 @@ pub(super) fn decode_key_reply(request: &Request, value: &Value) -> KeyReply {
         (_, Value::ServerError(error)) => Some(KeyReply::Error(error::from_server(error))),
         (_, Value::Int(-2)) if request.unless_marked.is_some() => Some(KeyReply::Superseded),
         (_, Value::Int(-3)) if request.scope != Scope::EachKey => Some(KeyReply::Skipped),
+        (Command::Shared(SharedCommand::Acquire { .. }), Value::Int(-4)) => Some(KeyReply::BehindWriter),
         (Command::Acquire { .. }, Value::Int(result @ 0..=1)) if request.scope != Scope::EachKey => {
             Some(if *result == 1 { KeyReply::Granted } else { KeyReply::Refused })
         }

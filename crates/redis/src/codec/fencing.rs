@@ -9,11 +9,14 @@ use quorlock_core::{Command, KeyReply, LOCK_ID_HEX_LEN, TOKEN_RANGE_LEN, TokenRe
 use redis::{Cmd, Value};
 
 use super::args::{LockValue, RequestKey, SuffixedKey};
+use super::command::scope_arg;
 use super::script::{ACQUIRE_FENCED, LuaScript, RECORD_TOKENS, REPAIR, SWAP, SendMode};
 
 /// Encodes one eval of `acquire_fenced.lua`.
 pub(super) fn encode_acquire(locks: &[RequestKey<'_>], mode: SendMode, process_name: &str) -> Cmd {
-    encode(&ACQUIRE_FENCED, Some(TOKEN_RANGE_LEN - 1), locks, mode, process_name)
+    let mut cmd = encode(&ACQUIRE_FENCED, Some(TOKEN_RANGE_LEN - 1), locks, mode, process_name);
+    cmd.arg(scope_arg(locks[0].request, mode));
+    cmd
 }
 
 /// Encodes one eval of `swap.lua`, with or without tokens.
