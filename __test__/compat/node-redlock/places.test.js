@@ -165,3 +165,32 @@ describe('the retry settings of redlock 4', () => {
     })
   }
 })
+
+describe('a lock that only one of the two live nodes has', () => {
+  const three = useCluster(3)
+
+  test('refuses a call with retryCount: 0 after one attempt', async (t) => {
+    const clients = await connectIoredis(t, three.urls)
+    for (const client of clients) client.on('error', () => {})
+    const redlock = new replacement(clients, { retryCount: 0 })
+    await (await redlock.acquire([uniqueKey()], 30_000, { retryCount: 100 })).release()
+
+    const key = uniqueKey()
+    await clients[1].set(key, 'another holder', 'PX', 60_000)
+    await three.servers[2].kill()
+
+    let attempts = 0
+    const monitor = await clients[1].monitor()
+    t.after(() => monitor.disconnect())
+    const { promise: hasSeenAll, resolve } = Promise.withResolvers()
+    monitor.on('monitor', (_time, [command, name]) => {
+      if (command === 'SET' && name === key) attempts += 1
+      if (command === 'echo') resolve()
+    })
+
+    await assert.rejects(redlock.acquire([key], 30_000), { name: 'ExecutionError' })
+    await clients[1].echo('done')
+    await hasSeenAll
+    assert.equal(attempts, 1)
+  })
+})

@@ -1,6 +1,7 @@
 import { EventEmitter } from 'node:events'
 import {
   isLockError,
+  LockContendedError,
   type LockError,
   type Lock as QuorlockLock,
   QuorumUnavailableError,
@@ -225,16 +226,15 @@ export class Redlock extends EventEmitter {
 
     try {
       // The first attempt asks the servers even if this process holds the lock, because a test may have called
-      // FLUSHALL. It also waits for servers that are restarting, whatever `retryCount` is.
-      const result = await quorlock.tryWithLock(key, durationMs, run, options).catch((error: unknown) => {
-        if (isAcquired || !(error instanceof QuorumUnavailableError)) throw error
-      })
-      if (isAcquired) return result as T
+      // FLUSHALL. Like each of redlock's attempts, it ends with its votes, even if they are split.
+      return await quorlock.withLock(key, durationMs, run, { ...options, retryCount: 0 }).catch((error: unknown) => {
+        const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError
+        if (isAcquired || !isRefusal || retryCount === 0) throw error
 
-      const wait = Math.max(0, Math.min(Math.floor(deadlineMs - performance.now()), LONGEST_MS))
-      // Once its retries are used up, redlock does not try again after a split vote.
-      const retries = wait === 0 ? { retryCount: 0 } : { wait }
-      return await quorlock.withLock(key, durationMs, run, { ...options, ...retries })
+        const wait = Math.max(0, Math.min(Math.floor(deadlineMs - performance.now()), LONGEST_MS))
+        const retries = wait === 0 ? { retryCount: 0 } : { wait }
+        return quorlock.withLock(key, durationMs, run, { ...options, ...retries })
+      })
     } catch (error) {
       if (isAcquired) throw error
 
