@@ -490,7 +490,7 @@ export const mutants = {
     'An intent lock also refuses the requests of existing shared holders.',
     [
       'memory_server.rs',
-      'respects_intent && self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}"))',
+      'respects_intent && self.has_intent_lock(key)',
       'self.locks.contains_key(&*format!("{key}{INTENT_SUFFIX}"))',
     ],
   ],
@@ -723,7 +723,7 @@ export const mutants = {
   ],
   SplitVoteSkips: [
     'Any lock that a node names counts as a holder, so a split vote makes all calls skip their work.',
-    ['acquire/verdict.rs', 'self.nodes_agreeing(place, state).len() >= context.quorum()', 'state.agrees_with(state)'],
+    ['acquire/evidence.rs', 'count(&agrees) >= quorum', 'true'],
   ],
   OlderReadingRefuses: [
     'A holder that a quorum has named also refuses the calls that began after the read was sent.',
@@ -824,6 +824,10 @@ export const mutants = {
   ReceiverStopsAtRefusal: [
     'A receiver takes any refusal in a failed round as proof that the ticket is gone.',
     ['acquire/verdict.rs', 'self.bid.round.is_ticket_gone()', 'self.bid.round.is_ticket_gone() || tally.has_refusal()'],
+  ],
+  ReaderRefusedByReader: [
+    'A reader that has been refused takes other readers for its reason.',
+    ['queue/sightings.rs', 'obstacle.blocks(LockMode::Shared)', 'true'],
   ],
   BidEndsWithItsCall: [
     'A call that is cancelled takes its round and its place in the remote queue with it.',

@@ -89,7 +89,7 @@ pub(crate) const RULES: &[Rule] = &[
         "busy_is_true",
         "A call is told that its key is busy only if, during that call, its process has held the key, a quorum has \
          named the holder, or a lock has outlasted a round during a fault. For a semaphore, that goes for every \
-         permit. A waiter that is no try-lock may also go by a queue.",
+         permit. For a reader, a waiting writer counts too, but no other reader. A waiter that is no try-lock may also go by a queue.",
     ),
     service(
         "no_jam",

@@ -27,6 +27,7 @@ use crate::debug_log::log_call;
 use crate::id::ClientId;
 use crate::keys::Keys;
 use crate::mode::LockMode;
+use crate::queue::sightings::CallNumber;
 use crate::redlock::lease::QuorumLease;
 use crate::redlock::round::Round;
 use crate::redlock::tally::FailedRound;
@@ -52,6 +53,8 @@ pub(crate) struct Bid {
     pub(crate) keys: Keys,
     /// The current round, or the last one.
     pub(super) round: Round,
+    /// The last call of this process that had begun by the time of that round.
+    pub(super) last_call_before_round: CallNumber,
     /// The round is a wide one, or a membership conflict was seen during it, so one refusal defeats it. This stays set
     /// even if a node fails meanwhile, because that node's vote may still count.
     pub(super) needs_all_nodes: bool,
@@ -61,6 +64,8 @@ pub(crate) struct Bid {
     pub(super) holder_read: Option<HolderRead>,
     pub(super) split_wait: SplitWait,
     pub(super) remote: RemoteWait,
+    /// A remote queue has reported that no key or permit is free for this bid.
+    pub(super) was_queued_without_permit: bool,
 
     // Only the variations need the rest. `withLock` on a plain mutex can do without it.
     pub(super) permits: PermitSearch,
@@ -80,11 +85,13 @@ impl Bid {
             polls: 0,
             keys: params.keys.clone(),
             round: Round::default(),
+            last_call_before_round: CallNumber::default(),
             needs_all_nodes: false,
             last_failed_round: None,
             holder_read: None,
             split_wait: SplitWait::default(),
             remote: RemoteWait::new(call, client, now),
+            was_queued_without_permit: false,
             permits: PermitSearch::default(),
             tokens: TokenNegotiation::default(),
             intent_lock: IntentLock::default(),

@@ -33,17 +33,20 @@ impl HolderRead {
 
 impl Acquisition {
     /// Reads the holders along with the round that has just begun, if the call is past its wait without a verdict. A
-    /// semaphore does not, because it has to read all its permits.
+    /// semaphore has to read all its permits afterwards, unless it is a waiter whose queue speaks for the others.
     pub(super) fn read_holders_with_round(&mut self, context: &mut CallContext<'_>) {
         self.bid.holder_read = None;
 
         let is_past_wait = self.is_in_overtime() || is_due(self.deadlines.wait_end(), context.now());
-        let may_read = self.bid.round.was_sent() && !self.params.mode.is_semaphore();
+        let is_one_read_enough =
+            !self.params.mode.is_semaphore() || (self.is_plain_waiter() && self.is_queued_remotely());
+        let may_read = self.bid.round.was_sent() && is_one_read_enough;
         if !is_past_wait || !may_read || !self.lacks_holder(context.common) {
             return;
         }
 
         self.bid.holder_read = Some(HolderRead::new(context.common, true));
+        self.bid.permits.reset_scan(false);
         for node in 0..context.nodes().len() {
             if context.nodes().is_reachable(node) {
                 self.read_holders_on(context, node, &self.bid.keys);
@@ -139,10 +142,10 @@ impl Acquisition {
 
     /// Draws the conclusions from what the nodes have reported since the last round.
     pub(super) fn review_holders(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.note_named_holders(context.common);
+        self.note_sightings(context.common, false);
         let knows_holders = self.knows_holders(context.common);
-        if knows_holders {
-            self.note_minority_locks(context.common);
+        if knows_holders && self.lacks_holder(context.common) {
+            self.note_sightings(context.common, true);
         }
 
         if let Some(next) = self.retry_free_permit(context, self.has_all_scan_replies()) {
@@ -159,7 +162,7 @@ impl Acquisition {
 
     /// The call can wait no longer for the holders, so it goes by the replies that it has.
     pub(super) fn on_read_timed_out(&mut self, context: &mut CallContext<'_>) -> NextAction {
-        self.note_minority_locks(context.common);
+        self.note_sightings(context.common, true);
         self.retry_free_permit(context, true).unwrap_or_else(|| self.fail(context.common))
     }
 

@@ -51,6 +51,7 @@ mod admission_wait;
 mod backfill;
 pub(crate) mod bid;
 mod deadlines;
+mod evidence;
 pub(crate) mod failure;
 mod fencing;
 mod follower;
@@ -179,7 +180,7 @@ pub(crate) struct Acquisition {
     local_blocker: Option<LocalBlocker>,
     /// The call has found a key taken, by this process or another.
     pub(crate) contended: bool,
-    /// A queue has kept the call from a key that is in demand, which is a plain waiter's [`verdict`].
+    /// The call has waited behind a local holder, a local waiter for a busy key, or waiters of other processes.
     pub(crate) is_behind_others: bool,
 
     retries: Retries,
@@ -252,9 +253,9 @@ impl Acquisition {
     }
 
     /// The deadline by which the call is ordered while it waits for admission. For a non-blocking call this is `now`,
-    /// so it goes first.
+    /// so it goes first, but only in its first attempt.
     pub(crate) fn admission_deadline(&self, now: Instant) -> Instant {
-        self.deadlines.wait_end().unwrap_or(now)
+        self.deadlines.wait_end().or(self.planned_overtime_end()).unwrap_or(now)
     }
 
     /// The slot of the lock that the round in flight requests.
@@ -493,6 +494,7 @@ impl Acquisition {
         self.rounds += 1;
         self.bid.round_number += 1;
         self.bid.inherited_terms = None;
+        self.bid.last_call_before_round = context.common.local_queues.last_call();
         self.bid.split_wait.cancel_cut();
         self.bid.tokens = TokenNegotiation::default();
         self.bid.needs_all_nodes = matches!(rule, RoundRule::Wide { .. });

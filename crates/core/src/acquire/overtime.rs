@@ -4,6 +4,9 @@
 //! exponential backoff and full jitter, until it has the lock, a verdict, or no time left. For a call with a
 //! [`ticket`](super::ticket), the verdict is that the ticket is gone.
 //!
+//! A lock that stays on too few nodes is no rival that a short backoff could outwit. The call then only looks again when
+//! that can tell it something new, as the key's [sightings](crate::queue::sightings::Sightings::next_look_at) say.
+//!
 //! Attempts split each other's votes, so if each call retried by itself, a stream of them would jam the key. After a split
 //! vote, the calls of a process therefore form a *group*, of which only the first makes attempts, and the others
 //! *follow* it. `engine/overtime.rs` manages the groups.
@@ -134,6 +137,8 @@ impl Acquisition {
         progress.backoff = (2 * backoff).min(MAX_BACKOFF.max(MAX_BACKOFF_ROUND_TRIPS * round_trip));
 
         let until = context.now() + context.random_between(MIN_RETRY_DELAY, backoff);
+        let next_look_at = context.common.local_queues.next_look_at(&self.queues).filter(|_| self.group().is_some());
+        let until = next_look_at.map_or(until, |at| at.max(until));
         self.phase = Phase::BackingOff { until: deadline.map_or(until, |deadline| deadline.min(until)) };
     }
 
@@ -149,6 +154,11 @@ impl Acquisition {
         let length =
             |overtime: Overtime| if self.has_ticket() { overtime.undecided } else { split_overtime(context, overtime) };
         self.params.overtime.map(|overtime| began + length(overtime))
+    }
+
+    /// When the overtime that the call is in ends, unless distant nodes stretch it.
+    pub(super) fn planned_overtime_end(&self) -> Option<Instant> {
+        Some(self.overtime.as_ref()?.began + self.params.overtime?.undecided)
     }
 
     /// Whether the call gets another attempt if the present one ends in a split vote `at` that time.

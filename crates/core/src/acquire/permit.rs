@@ -90,7 +90,7 @@ impl PermitSearch {
     }
 
     /// Forgets the previous scan, and begins another if `should_scan` is set.
-    pub(super) fn on_round_failed(&mut self, should_scan: bool) {
+    pub(super) fn reset_scan(&mut self, should_scan: bool) {
         self.is_scanning = should_scan;
         self.scan.clear();
     }
@@ -296,8 +296,9 @@ impl Acquisition {
         let can_enqueue = || {
             self.is_blocking() && !is_unqueued_after_retry && self.bid.remote.is_subscribed(context, &self.params.keys)
         };
-        let should_scan = self.params.mode.is_semaphore() && !can_enqueue();
-        self.bid.permits.on_round_failed(should_scan);
+        let needs_verdict_now = || !self.may_retry(context) && self.lacks_holder(context);
+        let should_scan = self.params.mode.is_semaphore() && (!can_enqueue() || needs_verdict_now());
+        self.bid.permits.reset_scan(should_scan);
         should_scan
     }
 }

@@ -9,23 +9,42 @@
 //! 2. A quorum named the same holder.
 //! 3. One lock was on too few nodes for that, but may have had a quorum with the nodes that cannot be asked, or in
 //!    another membership, and had been there for longer than a round can last. Each round has a new id, so that lock
-//!    was no competing attempt. It may still be a leftover, which is why `tryWithLock` does not go by it.
+//!    was no competing attempt.
 //!
-//! The calls of a process share what they find out, as its [`sightings`](crate::queue::sightings) of the key.
-//!
-//! A waiter may spend its whole wait in a queue and see none of this. Overtime would let it jump that queue, so unless
-//! it is a try-lock, it also has its verdict once it [is behind others](Acquisition::note_queue_position).
+//! For a reader, other readers are no holders, whereas a writer that waits with an intent lock counts as one. The
+//! [`evidence`](super::evidence) comes from the nodes' votes and reads, and the calls of a process share it as their
+//! [`sightings`](crate::queue::sightings) of the key. How much of it a call needs is its [`Standard`].
 
 use super::Acquisition;
+use super::evidence::{NodeReport, Thresholds, examine};
 use crate::api::CallKind;
 use crate::context::EngineContext;
-use crate::id::{is_same_holder, is_shared_value};
-use crate::nodes::mask::NodeMask;
 use crate::prelude::*;
 use crate::protocol::KeyState;
-use crate::queue::sightings::{Evidence, MinorityLock};
+use crate::queue::sightings::{Evidence, Obstacle};
 use crate::redlock::tally::Tally;
 use crate::time::Instant;
+
+/// What a call takes for a busy key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standard {
+    /// `tryWithLock` skips its work, so it does not go by rule 3, whose lock may be a leftover.
+    Holder,
+    LastingLock,
+    /// A waiter that is no try-lock may spend its whole wait in a queue, and see none of the three. Overtime would let
+    /// it jump that queue, so it also goes by [signs of demand](Acquisition::has_seen_demand).
+    Demand,
+}
+
+impl Standard {
+    fn of(kind: CallKind, is_blocking: bool) -> Self {
+        match kind {
+            CallKind::TryWithLock => Self::Holder,
+            CallKind::Acquire if is_blocking => Self::Demand,
+            CallKind::Acquire | CallKind::TryAcquire => Self::LastingLock,
+        }
+    }
+}
 
 /// One of the locks that a call has read: a permit of the key with this index.
 #[derive(Clone, Copy)]
@@ -40,16 +59,29 @@ impl Acquisition {
         self.params.overtime.is_some() && !self.has_ticket()
     }
 
+    fn standard(&self) -> Option<Standard> {
+        self.params.overtime.map(|overtime| Standard::of(overtime.kind, self.is_blocking()))
+    }
+
     /// Whether the call waits for its lock, as opposed to being a try-lock, with or without a `wait`.
-    pub(crate) fn is_plain_waiter(&self) -> bool {
-        self.is_blocking() && self.params.overtime.is_some_and(|overtime| overtime.kind == CallKind::Acquire)
+    pub(super) fn is_plain_waiter(&self) -> bool {
+        self.standard() == Some(Standard::Demand)
+    }
+
+    fn accepted_evidence(&self) -> &'static [Evidence] {
+        match self.standard() {
+            Some(Standard::Holder) => &[Evidence::Holder],
+            _ => &[Evidence::Holder, Evidence::LastingLock],
+        }
     }
 
     /// Whether the call needs to see its key held, and has not yet.
     pub(crate) fn lacks_holder(&self, context: &EngineContext) -> bool {
-        let has_holder = (self.is_behind_others && self.is_plain_waiter())
-            || context.local_queues.has_seen_held(&self.queues, self.accepted_evidence());
-        self.needs_holder() && !has_holder
+        let has_holder = || {
+            (self.is_plain_waiter() && self.has_seen_demand(context))
+                || context.local_queues.has_seen_held(&self.queues, self.accepted_evidence())
+        };
+        self.needs_holder() && !has_holder()
     }
 
     /// Whether the failed round with this `tally` shows that another attempt is pointless.
@@ -57,18 +89,21 @@ impl Acquisition {
         if self.has_ticket() {
             return self.bid.round.is_ticket_gone();
         }
-
-        // If an ACL keeps the nodes from naming a holder, a waiter has to go by their refusals.
-        !self.lacks_holder(context)
-            || self.is_blocked_by_non_lock(context, tally)
-            || (self.is_plain_waiter() && tally.has_unreadable_key())
+        !self.lacks_holder(context) || self.is_blocked_by_non_lock(context, tally)
     }
 
-    fn accepted_evidence(&self) -> &'static [Evidence] {
-        match self.params.overtime.map(|overtime| overtime.kind) {
-            Some(CallKind::TryWithLock) => &[Evidence::Holder],
-            _ => &[Evidence::Holder, Evidence::LastingLock],
-        }
+    /// Whether one of these shows that others want the key:
+    ///
+    /// - The call [is behind others](Self::is_behind_others) in a queue.
+    /// - A remote queue has had no permit for it, and it has seen one held. A waiter only reads the permits that it
+    ///   requests, so it takes the node's word for the rest.
+    /// - The nodes have refused it, and an ACL keeps them from naming the holder.
+    fn has_seen_demand(&self, context: &EngineContext) -> bool {
+        let has_seen_permit_held = || context.local_queues.has_seen_permit_held(&self.queues, self.accepted_evidence());
+
+        self.is_behind_others
+            || (self.bid.was_queued_without_permit && has_seen_permit_held())
+            || self.failed_tally().is_some_and(Tally::has_unreadable_key)
     }
 
     /// The call's own lock has ended before JavaScript accepted it, and must not count as a holder in its way.
@@ -77,97 +112,58 @@ impl Acquisition {
         self.bid.holder_read = None;
     }
 
-    /// A remote queue has reported `ahead` other waiters, and no permit for this call.
+    /// A remote queue has reported `ahead` other waiters, and no permit for this call, after the given `round`.
     ///
-    /// After a round, those waiters may just be the other parties to a split vote. The node's word is still taken for
-    /// the rest of a semaphore's permits once one has been seen held, because a waiter only reads those that it requests.
-    pub(super) fn note_queue_position(&mut self, context: &EngineContext, ahead: u32) {
-        self.is_behind_others |= (ahead > 0 && self.bid.round_number == 0)
-            || context.local_queues.has_seen_permit_held(&self.queues, self.accepted_evidence());
+    /// After a round, those waiters may just be the other parties to a split vote.
+    pub(super) fn note_queue_position(&mut self, ahead: u32, round: u32) {
+        self.is_behind_others |= ahead > 0 && round == 0;
+        self.bid.was_queued_without_permit = true;
     }
 
     /// Whether the calls behind this one in a local queue wait for a busy key, and not for the end of a split vote.
     pub(crate) fn waits_for_busy_key(&self, context: &EngineContext) -> bool {
-        self.is_behind_others || !self.lacks_holder(context)
+        self.has_seen_demand(context) || !self.lacks_holder(context)
     }
 
     /// Whether a lock that was first seen `before` that time may yet count, if a read after `last_read_at` finds it.
     pub(super) fn awaits_lasting_lock(&self, context: &EngineContext, before: Instant, last_read_at: Instant) -> bool {
-        let may_yet_count =
-            |lock: &MinorityLock| lock.may_have_quorum && lock.first_seen_at < before && !lock.is_lasting(last_read_at);
+        let mut sightings = context.local_queues.sightings(&self.queues);
 
         self.needs_holder()
             && self.accepted_evidence().contains(&Evidence::LastingLock)
-            && context.local_queues.minority_locks(&self.queues).any(may_yet_count)
+            && sightings.any(|sightings| sightings.awaits_lasting_lock(self.params.mode, before, last_read_at))
     }
 }
 
 // Turning the nodes' reports into sightings.
 
 impl Acquisition {
-    /// Records each key or permit for which a quorum has named the same holder since the last round.
-    pub(super) fn note_named_holders(&self, context: &mut EngineContext) {
+    /// Records what the nodes have reported since the last round. A lock only counts as being on a minority once the
+    /// reports are complete.
+    pub(super) fn note_sightings(&self, context: &mut EngineContext, are_reports_complete: bool) {
         let Some(read) = self.bid.holder_read.filter(|_| self.needs_holder()) else { return };
+        let Some(tally) = self.failed_tally() else { return };
+
+        let quorum = context.quorum();
+        let spare_nodes = if context.membership.needs_all_nodes() { 0 } else { context.nodes().len() - quorum };
+        let now = context.now();
 
         for place in self.places() {
-            let is_named = |state: &&KeyState| self.nodes_agreeing(place, state).len() >= context.quorum();
-            let Some(state) = self.occupants(place).find(is_named) else { continue };
-
-            let bars_readers = !matches!(state, KeyState::Held { value, .. } if self.admits_readers(value));
+            let reports: Vec<_> =
+                (0..tally.votes().len()).map(|node| self.report(context, tally, node, place)).collect();
+            let findings = examine(&reports, Thresholds { quorum, spare_nodes });
             let sightings = context.local_queues.sightings_mut(&self.queues, place.key, place.permit);
-            sightings.record(Evidence::Holder, read.last_call, bars_readers);
-            sightings.set_minority_locks(Vec::new());
-        }
-    }
 
-    /// Records the locks that too few nodes have named, once no further report is expected.
-    pub(super) fn note_minority_locks(&self, context: &mut EngineContext) {
-        let Some(read) = self.bid.holder_read.filter(|_| self.lacks_holder(context)) else { return };
-
-        for place in self.places() {
-            let locks = self.find_minority_locks(context, place);
-            let sightings = context.local_queues.sightings_mut(&self.queues, place.key, place.permit);
-            sightings.set_minority_locks(locks);
-
-            // Of two such locks, at least one is a leftover, and nothing speaks for the other.
-            let mut lasting = sightings.minority_locks().iter().filter(|lock| lock.is_lasting(read.sent_at));
-            let Some(lock) = lasting.next() else { continue };
-            if lasting.all(|other| is_same_holder(&other.value, &lock.value)) {
-                sightings.record(Evidence::LastingLock, read.last_call, !self.admits_readers(&lock.value));
+            if findings.has_waiting_writer {
+                sightings.record(Evidence::Holder, Obstacle::WaitingWriter, self.bid.last_call_before_round);
+            }
+            if let Some(holder) = findings.holder {
+                sightings.record(Evidence::Holder, holder, read.last_call);
+                sightings.forget_minority_locks();
+            } else if are_reports_complete {
+                sightings.record_minority_locks(&findings.minority_locks, read.sent_at, now, read.last_call);
             }
         }
-    }
-
-    fn find_minority_locks(&self, context: &EngineContext, place: Place) -> Vec<MinorityLock> {
-        let unknown_nodes = self.nodes_that_cannot_tell(context, place);
-        // A lock may have a quorum if the other nodes make none. With an odd number of nodes and the usual quorum, that
-        // is the same. Otherwise it includes the locks of another membership, whose further nodes cannot be asked either.
-        let spare_nodes =
-            if context.membership.needs_all_nodes() { 0 } else { context.nodes().len() - context.quorum() };
-
-        let to_minority_lock = |state: &KeyState| {
-            let KeyState::Held { value, .. } = state else { return None };
-            let nodes = self.nodes_agreeing(place, state);
-            (nodes.len() < context.quorum()).then(|| MinorityLock {
-                value: value.clone(),
-                may_have_quorum: (nodes | unknown_nodes).len() > spare_nodes,
-                first_seen_at: context.now(),
-            })
-        };
-        self.occupants(place).filter_map(to_minority_lock).collect()
-    }
-
-    /// The nodes that may have granted a valid lock without naming it: they are out, or may have forgotten it.
-    fn nodes_that_cannot_tell(&self, context: &EngineContext, place: Place) -> NodeMask {
-        let failed = self.bid.round.tally().nodes(|vote| vote.error.is_some());
-        let cannot_tell = |node: &usize| context.nodes().error(*node).is_some() || self.state(*node, place).is_none();
-        failed.iter().filter(cannot_tell).collect::<NodeMask>() | context.nodes().young_voters()
-    }
-
-    /// Whether new readers may join the lock with this value. If a reader has found it in its way, a writer's intent
-    /// lock keeps them out.
-    fn admits_readers(&self, value: &str) -> bool {
-        !self.params.mode.is_shared() && is_shared_value(value)
     }
 
     /// What the last read covers: all permits in a scan, and otherwise what the round has requested.
@@ -178,23 +174,21 @@ impl Acquisition {
         (0..self.bid.keys.len()).flat_map(move |key| permits.clone().map(move |permit| Place { key, permit }))
     }
 
-    /// What a node has reported about a place. The tally has the requested ones, without the call's own grants.
-    fn state(&self, node: usize, place: Place) -> Option<&KeyState> {
-        if place.permit == self.queues.permit {
-            self.failed_tally()?.votes()[node].state(place.key)
+    fn report<'a>(&'a self, context: &EngineContext, tally: &'a Tally, node: usize, place: Place) -> NodeReport<'a> {
+        // The tally has the state of the requested keys, without the call's own grants.
+        let vote = &tally.votes()[node];
+        let state: Option<&KeyState> = if place.permit == self.queues.permit {
+            vote.state(place.key)
         } else {
             self.bid.permits.state(node, place.permit)
+        };
+
+        let has_failed = self.bid.round.tally().votes().get(node).is_some_and(|vote| vote.error.is_some());
+        let is_out = has_failed && (context.nodes().error(node).is_some() || state.is_none());
+        NodeReport {
+            state,
+            is_behind_writer: vote.behind_writer.contains(place.key),
+            cannot_tell: is_out || context.nodes().young_voters().contains(node),
         }
-    }
-
-    /// What occupies a place, on each node that has reported a lock or other data there.
-    fn occupants(&self, place: Place) -> impl Iterator<Item = &KeyState> {
-        let states = (0..self.bid.round.tally().votes().len()).filter_map(move |node| self.state(node, place));
-        states.filter(|state| matches!(state, KeyState::Held { .. } | KeyState::NotALock(_)))
-    }
-
-    fn nodes_agreeing(&self, place: Place, state: &KeyState) -> NodeMask {
-        let agrees = |node: &usize| self.state(*node, place).is_some_and(|other| other.agrees_with(state));
-        (0..self.bid.round.tally().votes().len()).filter(agrees).collect()
     }
 }

@@ -338,6 +338,12 @@ impl Acquisition {
         key_index: usize,
         reply: &Reply,
     ) -> NextAction {
+        // Even a reply that the call no longer waits for counts towards its verdict.
+        if let Reply::Enqueued(status) = reply
+            && status.free_permits.is_empty()
+        {
+            self.note_queue_position(status.ahead, round);
+        }
         if round != self.bid.round_number || !self.is_asleep() {
             return NextAction::Wait(self.timer());
         }
@@ -385,7 +391,6 @@ impl Acquisition {
     ) -> NextAction {
         self.contended = true;
         self.bid.remote.set_position(ahead);
-        self.note_queue_position(context.common, ahead);
 
         // The node knows no expiry between two holders, or if the key has no TTL. The next holder probably has the same
         // TTL as this call.

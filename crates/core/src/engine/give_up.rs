@@ -31,16 +31,26 @@ impl Engine {
     /// Fails a call that has no current votes of its own to report.
     pub(super) fn give_up(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
+        let is_behind_others =
+            self.find_local_holder(call, acquisition).is_some() || self.is_behind_busy_waiter(call, acquisition);
+        if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
+            acquisition.is_behind_others |= is_behind_others;
+        }
 
+        let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         let blocker = self.find_local_blocker(call, acquisition);
         let is_held_locally = blocker.as_ref().is_some_and(LocalBlocker::proves_holder);
         let earlier_round = if is_held_locally { None } else { self.find_earlier_round(call, acquisition).cloned() };
-        let is_key_busy = self.is_behind_busy_waiter(call, acquisition);
 
         self.step_acquisition(platform, call, |acquisition, context| {
-            acquisition.is_behind_others |= is_key_busy;
             acquisition.fail_behind(context.common, blocker, earlier_round)
         });
+    }
+
+    /// The lease of a call of this process that holds one of the call's keys or permits.
+    fn find_local_holder(&self, call: SlotId, acquisition: &Acquisition) -> Option<&LocalLease> {
+        let blocker = self.context.local_queues.blocker(call, &acquisition.queues)?;
+        self.find_lease(blocker).filter(|lease| !lease.is_lost())
     }
 
     /// Whether the waiter ahead is known to wait for a busy key. If it has several keys, it may itself be behind such a
@@ -65,9 +75,9 @@ impl Engine {
             return Some(LocalBlocker::Writer);
         }
 
-        // For a try-lock, the holder of one permit is not enough.
-        let is_holder_enough = acquisition.is_plain_waiter() || !acquisition.lacks_holder(&self.context);
-        if let Some(lease) = self.find_lease(blocker).filter(|lease| is_holder_enough && !lease.is_lost()) {
+        if let Some(lease) = self.find_local_holder(call, acquisition)
+            && !acquisition.lacks_holder(&self.context)
+        {
             return Some(self.describe_holder(lease, &acquisition.params.keys));
         }
 

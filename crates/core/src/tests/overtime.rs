@@ -1,9 +1,9 @@
 //! Calls report contention only if they have seen their key held, and otherwise retry in overtime.
 
-use super::fixture::{CONTENDED, Fixture, UNAVAILABLE, ms, multi_key, params, single_attempt};
+use super::fixture::{CONTENDED, Fixture, UNAVAILABLE, config, ms, multi_key, params, single_attempt};
 use crate::{
-    AcquireFailure, AcquireParams, CallKind, ClientEventKind, EngineInput, LockId, LockMode, Overtime, RetryPolicy,
-    SlotIndex,
+    AcquireFailure, AcquireParams, CallKind, ChannelId, ClientEventKind, Config, EngineInput, Keys, LockId, LockMode,
+    Overtime, RetryPolicy, SlotIndex,
 };
 
 const UNDECIDED: ClientEventKind = ClientEventKind::Failed(AcquireFailure::Undecided);
@@ -178,6 +178,20 @@ mod locks_on_a_minority {
     }
 
     #[test]
+    fn finding_out_that_it_lasts_takes_four_attempts() {
+        for mode in [LockMode::Exclusive, LockMode::Semaphore(2)] {
+            let mut fixture = Fixture::new(3);
+            fixture.set_holders("k", "a.a");
+            fixture.set_holders(SECOND_PERMIT, "b.b");
+            fixture.report_down(2);
+
+            let slot = fixture.acquire(AcquireParams { mode, ..try_acquire() });
+            assert_eq!(fixture.count_rounds(1200), 4, "{mode:?}");
+            assert_eq!(fixture.outcomes([slot]), [Some(CONTENDED)]);
+        }
+    }
+
+    #[test]
     fn a_long_wait_has_seen_it_last_and_ends_on_time() {
         let mut fixture = Fixture::new(3);
         fixture.set_holders("k", "a.a");
@@ -232,6 +246,79 @@ mod locks_on_a_minority {
         fixture.free_key("k");
         assert_eq!(fixture.run_until_event(slot, ms(200)), GRANTED);
     }
+}
+
+mod readers {
+    use super::*;
+
+    fn reader(params: AcquireParams) -> AcquireParams {
+        AcquireParams { mode: LockMode::Shared, ..params }
+    }
+
+    #[test]
+    fn an_intent_lock_refuses_a_reader_at_once() {
+        for call in [try_acquire(), try_with_lock(), wait_for(0)] {
+            let mut fixture = Fixture::new(3);
+            fixture.set_holders("k:quorlock:intent", "ww.");
+            assert_eq!(fixture.time_call(reader(call)), (CONTENDED, 0));
+        }
+    }
+
+    #[test]
+    fn a_reader_that_finds_another_reader_after_a_split_vote_joins_it() {
+        let mut fixture = Fixture::new(3);
+        fixture.set_holders("k", "ab.");
+        let slot = fixture.acquire(reader(try_with_lock()));
+        (0..3).for_each(|node| fixture.deliver(node));
+        let reads = [0, 1, 2].map(|node| fixture.take_requests(node));
+
+        fixture.free_key("k");
+        fixture.acquire(reader(try_acquire()));
+        fixture.settle();
+        for (node, requests) in reads.iter().enumerate() {
+            requests.iter().for_each(|request| fixture.execute(node, request));
+        }
+        assert_eq!(fixture.run_until_event(slot, ms(10)), GRANTED);
+    }
+}
+
+#[test]
+fn an_array_that_does_not_wait_takes_none_of_its_keys_if_one_is_held() {
+    for (mode, fencing) in [(LockMode::Exclusive, false), (LockMode::Exclusive, true), (LockMode::Shared, false)] {
+        let mut fixture = Fixture::with_config(Config { fencing, ..config(3) });
+        fixture.set_holders("k", "aaa");
+        let slot = fixture.acquire(AcquireParams { keys: multi_key(&["j", "k", "l"]).keys, mode, ..try_with_lock() });
+
+        for node in 0..3 {
+            fixture.deliver(node);
+            assert_eq!(["j", "l"].map(|key| fixture.count_nodes_with(key)), [0, 0], "{mode:?} {fencing}");
+        }
+        assert_eq!(fixture.run_until_event(slot, ms(0)), CONTENDED);
+    }
+}
+
+#[test]
+fn retries_in_overtime_are_admitted_after_a_call_whose_wait_ends_sooner() {
+    let mut fixture = Fixture::with_config(Config { initial_window: 1, ..config(3) });
+    for key in 0..20 {
+        let key = format!("split {key}");
+        fixture.set_holders(&key, "ab.");
+        fixture.acquire(AcquireParams { keys: Keys::one(&key), ..try_acquire() });
+        fixture.settle();
+    }
+    fixture.advance(ms(10));
+    fixture.acquire(wait_for(500));
+
+    let mut rounds = Vec::new();
+    while fixture.engine.has_requests(0) {
+        let requests = fixture.take_requests(0);
+        rounds
+            .extend(requests.iter().filter(|request| request.command.is_acquire()).map(|request| request.keys.clone()));
+        requests.iter().for_each(|request| fixture.execute(0, request));
+        (1..3).for_each(|node| fixture.deliver(node));
+    }
+    let position = rounds.iter().position(|keys| *keys == Keys::one("k"));
+    assert!(position.is_some_and(|position| position < 10), "{position:?}");
 }
 
 mod semaphores {
@@ -349,6 +436,27 @@ mod waiters {
         fixture.free_key("k");
         fixture.set_holders("k", "bc.");
         assert_eq!(fixture.run_until_event(slot, ms(400)), CONTENDED);
+    }
+
+    #[test]
+    fn a_short_wait_for_a_full_semaphore_ends_without_overtime() {
+        // Each round trip takes 40 ms. The wait ends during the first round, or before the queue has replied.
+        for (wait_ms, expected_ms) in [(30, 80), (70, 120)] {
+            let mut fixture = Fixture::new(3);
+            (0..3).for_each(|node| fixture.step(EngineInput::Subscribed { node, channel: Some(ChannelId::new(1)) }));
+            fixture.set_holders("k", "aaa");
+            fixture.set_holders(SECOND_PERMIT, "bbb");
+            let slot = fixture.acquire(AcquireParams { mode: LockMode::Semaphore(2), ..wait_for(wait_ms) });
+
+            for _ in 0..expected_ms / 40 {
+                let requests = [0, 1, 2].map(|node| fixture.take_requests(node));
+                (0..40).for_each(|_| fixture.advance(ms(1)));
+                for (node, requests) in requests.iter().enumerate() {
+                    requests.iter().for_each(|request| fixture.execute(node, request));
+                }
+            }
+            assert_eq!(fixture.drain_events(), [(slot, CONTENDED)], "{wait_ms}");
+        }
     }
 
     #[test]

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorlock_core::{AcquireFailure, CallKind, Config, FailureReport, KeyState, Keys, Reply, SHARED_VALUE_SUFFIX};
+use quorlock_core::{
+    AcquireFailure, CallKind, Config, FailureReport, KeyState, Keys, LocalBlocker, Reply, SHARED_VALUE_SUFFIX,
+};
 
 use super::key_indices;
 use crate::clock::{SECOND, Time};
 use crate::simulation::Simulation;
-use crate::world::call::{Call, CallState, permit_key};
+use crate::world::call::{Call, CallState, KEYS, permit_key};
 
 /// No round takes longer than this.
 const LONGEST_ROUND: Time = SECOND;
@@ -23,6 +25,10 @@ pub(crate) struct Observations {
     answered_reads: BTreeMap<(String, usize), Time>,
     /// When a call of the process last ceased to hold the key.
     held_until: BTreeMap<String, Time>,
+    /// The same, for calls that were no readers.
+    held_exclusively_until: BTreeMap<String, Time>,
+    /// When the last request was sent that a node has refused because of an intent lock.
+    behind_writer_at: BTreeMap<String, Time>,
     /// When a remote queue last reported the position of one of the process's waiters.
     enqueued_at: Option<Time>,
 }
@@ -41,6 +47,14 @@ impl Simulation {
         let observations = &mut self.processes[process].observations;
         if matches!(reply, Reply::Enqueued(_)) {
             observations.enqueued_at = Some(self.now);
+        }
+
+        if let Some(vote) = reply.vote() {
+            let behind_writer = keys.iter().enumerate().filter(|(key, _)| vote.behind_writer.contains(*key));
+            for (_, key) in behind_writer {
+                let at = observations.behind_writer_at.entry(key.to_owned()).or_default();
+                *at = sent_at.max(*at);
+            }
         }
 
         let Reply::Holders(states) = reply else { return };
@@ -63,8 +77,10 @@ impl Simulation {
         let permits = hold.as_ref().map_or(0..op.mode.permit_count(), |hold| hold.permit..hold.permit + 1);
 
         for key in key_indices(op.keys) {
-            let held_until = &mut self.processes[op.process].observations.held_until;
-            held_until.extend(permits.clone().map(|permit| (permit_key(key, permit), self.now)));
+            let observations = &mut self.processes[op.process].observations;
+            let ends = || permits.clone().map(|permit| (permit_key(key, permit), self.now));
+            observations.held_until.extend(ends());
+            observations.held_exclusively_until.extend(ends().filter(|_| !op.mode.is_shared()));
         }
     }
 
@@ -103,16 +119,37 @@ impl Simulation {
         }
 
         let was_held = |key, permit| {
-            self.has_held_locally(call, key, permit) || self.has_read_holder(call, overtime.kind, key, permit)
+            self.has_held_locally(call, key, permit)
+                || self.has_read_holder(call, overtime.kind, key, permit)
+                || self.is_reader_behind_writer(call, key, report)
         };
         key_indices(call.op.keys).any(|key| (0..call.op.mode.permit_count()).all(|permit| was_held(key, permit)))
     }
 
-    fn has_held_locally(&self, call: &Call, key: usize, permit: usize) -> bool {
-        let process = call.op.process;
-        let held_until = self.processes[process].observations.held_until.get(&permit_key(key, permit));
+    /// Whether a writer has waited for the key during the call: with an intent lock, or in the call's own process.
+    fn is_reader_behind_writer(&self, call: &Call, key: usize, report: Option<&FailureReport>) -> bool {
+        let behind_writer_at = self.processes[call.op.process].observations.behind_writer_at.get(KEYS[key]);
+        let is_local_writer = |other: &Call| {
+            let is_writer =
+                other.op.process == call.op.process && other.op.keys >> key & 1 == 1 && other.op.mode.is_exclusive();
+            is_writer && other.order != 0 && !other.op.retry.wait.is_zero() && other.ended_at >= call.started_at
+        };
+        let names_writer = report.is_some_and(|report| report.local_blocker == Some(LocalBlocker::Writer));
 
-        let is_rival = |holder: &Call| holder.op.process == process && holder.op.keys >> key & 1 == 1;
+        call.op.mode.is_shared()
+            && (behind_writer_at >= Some(&call.started_at)
+                || (names_writer && self.calls.all.iter().any(is_local_writer)))
+    }
+
+    /// For a reader, other readers do not count.
+    fn has_held_locally(&self, call: &Call, key: usize, permit: usize) -> bool {
+        let (process, is_reader) = (call.op.process, call.op.mode.is_shared());
+        let Observations { held_until, held_exclusively_until, .. } = &self.processes[process].observations;
+        let held_until = if is_reader { held_exclusively_until } else { held_until }.get(&permit_key(key, permit));
+
+        let is_rival = |holder: &Call| {
+            holder.op.process == process && holder.op.keys >> key & 1 == 1 && !(is_reader && holder.op.mode.is_shared())
+        };
         held_until.is_some_and(|until| *until >= call.started_at)
             || self.calls.held().any(|(_, holder, hold)| is_rival(holder) && hold.permit == permit)
     }
@@ -123,8 +160,9 @@ impl Simulation {
         let process = &self.processes[call.op.process];
         let Some(reads) = process.observations.reads.get(&permit_key(key, permit)) else { return false };
 
+        let is_in_the_way = |read: &&Read| !(call.op.mode.is_shared() && read.holder == SHARED_VALUE_SUFFIX);
         let recent = reads.iter().rev().take_while(|read| read.received_at >= call.started_at);
-        let current: Vec<&Read> = recent.filter(|read| read.sent_at >= call.started_at).collect();
+        let current: Vec<&Read> = recent.filter(|read| read.sent_at >= call.started_at).filter(is_in_the_way).collect();
 
         let is_named = |read: &Read| {
             let agreeing = current.iter().filter(|other| other.holder == read.holder);

@@ -87,6 +87,7 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         86 if rng.percent(50) => several_keys::write_among_shared_carts(rng, plan, ops),
         86 => several_keys::share_carts_among_writers(rng, plan, ops),
         87 if rng.percent(50) => verdicts::try_hot_key(rng, plan, ops, servers),
+        87 => verdicts::race_readers_and_writers(rng, plan, ops),
         88 => verdicts::try_lock_on_minority(rng, plan, ops, servers),
         89 if rng.percent(50) => crowds::cancel_at_same_age(rng, plan, ops),
         89 => crowds::work_off_backlog(rng, plan, ops),

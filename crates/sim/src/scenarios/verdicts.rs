@@ -54,6 +54,24 @@ pub(crate) fn try_hot_key(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [de
     *ops = (0..call_count).map(draw_call).collect();
 }
 
+/// Readers and writers in three zones try one key at nearly the same moments, again and again.
+pub(crate) fn race_readers_and_writers(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    use_long_quarantine(plan);
+    synchronize_clocks(plan);
+    use_zones(rng, plan, 6);
+    plan.config.fencing = false;
+    plan.has_shared_locks = true;
+    plan.heal_at = 5 * SECOND;
+
+    let round_trip = plan.latency.round_trip_ms() * MS;
+    let draw_call = |index: u64| {
+        let at = SECOND + index / 6 * 400 * MS + rng.below(round_trip);
+        let mode = rng.pick(&[LockMode::Exclusive, LockMode::Shared]);
+        draw_try_lock(rng, Op { mode, ..acquire_for(plan, index as usize % 6, at, 5 * SECOND, 3 * round_trip) })
+    };
+    *ops = (0..36).map(draw_call).collect();
+}
+
 /// A lock is on two servers, and one of them dies. Try-locks of any mode arrive until well after its release.
 pub(crate) fn try_lock_on_minority(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>, [dead, missed, _]: [usize; 3]) {
     use_long_quarantine(plan);

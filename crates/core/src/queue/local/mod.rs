@@ -35,7 +35,7 @@ use crate::api::AcquireParams;
 use crate::keys::{KeyMask, Keys};
 use crate::mode::LockMode;
 use crate::prelude::*;
-use crate::queue::sightings::{CallNumber, Evidence, Sightings};
+use crate::queue::sightings::{CallNumber, Evidence, Obstacle, Sightings};
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
@@ -356,7 +356,11 @@ impl LocalQueues {
     pub(crate) fn on_released(&mut self, holder: SlotId, handle: &QueueHandle, runnable: &mut Vec<SlotId>) {
         for id in handle.ids() {
             let queue = &mut self.queues[id];
-            queue.permits[handle.permit].sightings.record(Evidence::Holder, self.last_call, !handle.mode.is_shared());
+            queue.permits[handle.permit].sightings.record(
+                Evidence::Holder,
+                Obstacle::of_holder(handle.mode),
+                self.last_call,
+            );
             queue.free_permit(holder, handle);
             queue.collect_successors(handle, runnable);
             self.drop_ref(id);

@@ -2,7 +2,8 @@
 
 use super::permits::Permit;
 use super::{LocalQueue, LocalQueues, QueueHandle};
-use crate::queue::sightings::{CallNumber, Evidence, MinorityLock, Sightings};
+use crate::queue::sightings::{CallNumber, Evidence, Sightings};
+use crate::time::Instant;
 
 impl LocalQueue {
     /// Whether the permit has been seen held since the call with this `handle` began, by a lock that is in its way.
@@ -13,7 +14,7 @@ impl LocalQueue {
 
         *is_held
             || (has_local_readers && !is_reader)
-            || evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, is_reader))
+            || evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, handle.mode))
     }
 }
 
@@ -45,9 +46,23 @@ impl LocalQueues {
         handle.ids().any(|id| permits().any(|permit| self.queues[id].has_seen_held(permit, handle, evidence)))
     }
 
-    /// The minority locks on all keys and permits of the call.
-    pub(crate) fn minority_locks(&self, handle: &QueueHandle) -> impl Iterator<Item = &MinorityLock> {
+    /// The sightings of all keys and permits of the call.
+    pub(crate) fn sightings(&self, handle: &QueueHandle) -> impl Iterator<Item = &Sightings> {
         let permits = handle.ids().flat_map(|id| &self.queues[id].permits[..handle.mode.permit_count()]);
-        permits.flat_map(|permit| permit.sightings.minority_locks())
+        permits.map(|permit| &permit.sightings)
+    }
+
+    /// Until when an attempt is pointless, because [minority locks stay](Sightings::next_look_at) on one of the call's
+    /// keys. For a semaphore, each permit must have one, or have been seen held.
+    pub(crate) fn next_look_at(&self, handle: &QueueHandle) -> Option<Instant> {
+        let for_key = |id: usize| {
+            let queue = &self.queues[id];
+            let open_permits = (0..handle.mode.permit_count())
+                .filter(|permit| !queue.has_seen_held(*permit, handle, &[Evidence::Holder]));
+
+            // `None` sorts first, so a permit without such a lock prevails.
+            open_permits.map(|permit| queue.permits[permit].sightings.next_look_at(handle.mode)).min().flatten()
+        };
+        handle.ids().filter_map(for_key).max()
     }
 }
