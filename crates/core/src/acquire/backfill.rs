@@ -22,7 +22,6 @@ use crate::api::AcquireParams;
 use crate::context::{CallContext, EngineContext};
 use crate::keys::KeyMask;
 use crate::prelude::*;
-use crate::protocol::Scope;
 use crate::redlock::replication::ReplicatedLock;
 use crate::redlock::tally::VoteResult;
 use crate::slab::SlotId;
@@ -42,10 +41,6 @@ pub(super) struct Backfill {
     awaited_key: Option<usize>,
     /// The part of the last round's lock that has not been released.
     kept: Option<Box<ReplicatedLock>>,
-    /// The last round has let the nodes skip the keys after a refusal.
-    skips_keys: bool,
-    /// The next round must not.
-    needs_each_key: bool,
 }
 
 impl Backfill {
@@ -56,8 +51,6 @@ impl Backfill {
             period_end: now + FIRST_PERIOD,
             awaited_key: None,
             kept: None,
-            skips_keys: false,
-            needs_each_key: false,
         })
     }
 }
@@ -78,30 +71,6 @@ impl Acquisition {
 
         let wanted = context.local_queues.keys_with_remote_waiters(&self.queues);
         if self.bid.round_number == 0 && !wanted.is_empty() { wanted } else { self.params.keys.mask() }
-    }
-
-    /// Which keys the nodes grant in the next round if they refuse another. A waiter would give back all after that one,
-    /// and any other call all of them.
-    pub(super) fn choose_scope(&mut self, context: &EngineContext) -> Scope {
-        if self.params.keys.single().is_some() {
-            return Scope::EachKey;
-        }
-        let Some(backfill) = &mut self.bid.backfill else { return Scope::AllOrNone };
-
-        let may_skip = self.params.mode.is_exclusive() && !context.config().fencing;
-        backfill.skips_keys = may_skip && !core::mem::take(&mut backfill.needs_each_key);
-        if backfill.skips_keys { Scope::UpToRefusal } else { Scope::EachKey }
-    }
-
-    /// Nodes that refuse different keys, such as leftovers, can defeat a round in which each key would have had a
-    /// quorum if none had been skipped. Returns whether that may have happened, and then the next round skips none.
-    pub(super) fn needs_round_for_each_key(&mut self, quorum: usize) -> bool {
-        let tally = self.bid.round.tally();
-        let Some(backfill) = &mut self.bid.backfill else { return false };
-
-        let is_open = tally.has_refusal() && tally.lost_keys(quorum).is_empty() && !self.bid.needs_all_nodes;
-        backfill.needs_each_key = backfill.skips_keys && is_open;
-        backfill.needs_each_key
     }
 
     /// Whether a round that is lost has to go on, because the remaining votes decide which keys the call can keep.

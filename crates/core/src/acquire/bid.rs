@@ -19,6 +19,7 @@ use super::holders::HolderRead;
 use super::intent::{IntentBypass, IntentLock};
 use super::permit::PermitSearch;
 use super::remote_wait::RemoteWait;
+use super::scope::ScopeChoice;
 use super::split_vote::SplitWait;
 use super::{Acquisition, NextAction, Phase};
 use crate::api::AcquireParams;
@@ -72,6 +73,7 @@ pub(crate) struct Bid {
     pub(super) tokens: TokenNegotiation,
     pub(super) intent_lock: IntentLock,
     pub(super) intent_bypass: IntentBypass,
+    pub(super) scope: ScopeChoice,
     /// `None` unless the call may wait for several keys.
     pub(super) backfill: Option<Backfill>,
 }
@@ -96,6 +98,7 @@ impl Bid {
             tokens: TokenNegotiation::default(),
             intent_lock: IntentLock::default(),
             intent_bypass: IntentBypass::default(),
+            scope: ScopeChoice::default(),
             backfill: Backfill::new(params, now),
         }
     }

@@ -61,6 +61,7 @@ mod intent;
 pub(crate) mod overtime;
 mod permit;
 mod remote_wait;
+mod scope;
 mod split_vote;
 mod ticket;
 mod verdict;
