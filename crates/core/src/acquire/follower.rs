@@ -2,6 +2,7 @@
 //! the *delegate*. `queue/local/delegation.rs` explains when it does.
 
 use super::{Acquisition, NextAction, Phase};
+use crate::RetryLimit;
 use crate::context::{CallContext, EngineContext};
 use crate::debug_log::log_call;
 
@@ -31,7 +32,8 @@ impl Acquisition {
         let call = context.call;
         let can_wait = self.deadlines.wait_end().is_some_and(|end| context.now() < end);
         let may_follow = !self.params.mode.is_exclusive() && can_wait && !self.claim_free_permit(context.common);
-        if !may_follow || !context.common.local_queues.follow_delegate(call, &self.queues) {
+        let delay_max = self.params.retry.delay_max;
+        if !may_follow || !context.common.local_queues.follow_delegate(call, &self.queues, delay_max) {
             return None;
         }
 
@@ -53,6 +55,13 @@ impl Acquisition {
         {
             context.common.pending.hasten_poll(delegate, context.now() + self.params.retry.delay);
         }
+    }
+
+    /// Whether the call may be polling sooner than it would for itself. Such a poll must not use up one of its retries.
+    pub(super) fn polls_for_followers(&self, context: &CallContext<'_>) -> bool {
+        let is_early = |limit: RetryLimit| context.now() < self.deadlines.began() + limit.total_delay;
+        self.params.retry.limit.is_some_and(is_early)
+            && context.common.local_queues.follower_delay(context.call, &self.queues).is_some()
     }
 
     /// A writer that waits for local readers sends nothing, and so has no intent lock with which the nodes would turn

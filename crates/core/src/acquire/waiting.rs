@@ -160,7 +160,7 @@ impl Acquisition {
             return self.fail_after_reading_holders(context.common);
         }
 
-        self.retries.unprompted_rounds += 1;
+        self.retries.unprompted_rounds += u32::from(!self.polls_for_followers(context));
         self.request_admission()
     }
 
@@ -224,6 +224,11 @@ impl Acquisition {
             && self.retries_left() == 1
         {
             poll = poll.max(self.deadlines.began() + limit.total_delay);
+        }
+
+        let follower_delay = context.common.local_queues.follower_delay(context.call, &self.queues);
+        if let Some(delay) = follower_delay.filter(|_| !only_refreshes) {
+            poll = poll.min(context.now() + delay.max(MIN_RETRY_DELAY));
         }
 
         self.effective_deadline().map_or(poll, |deadline| poll.min(deadline))

@@ -2,7 +2,7 @@
 
 use super::fixture::{OTHER_LOCK, long_wait, ms, multi_key};
 use super::processes::Processes;
-use crate::{AcquireParams, Command, EngineInput, LockMode, Request, RetryPolicy};
+use crate::{AcquireParams, Command, EngineInput, LockMode, Request, RetryLimit, RetryPolicy};
 
 const LIMIT: usize = 16;
 
@@ -23,6 +23,15 @@ impl Processes {
             processes.acquire(1, permit());
         }
         (processes, holders)
+    }
+
+    fn take_grants_for_a_second(&mut self) -> Vec<(usize, u32)> {
+        let mut grants = Vec::new();
+        for _ in 0..1000 {
+            self.advance(ms(1));
+            grants.extend(self.take_grants());
+        }
+        grants
     }
 
     fn count_requests(&self, is_match: impl Fn(&Command) -> bool) -> usize {
@@ -93,6 +102,32 @@ fn a_new_call_does_not_wait_for_the_long_backoff_of_a_delegate_that_polls() {
     processes.acquire(1, AcquireParams { retry: RetryPolicy::new(ms(1000), ms(50), ms(1000)), ..permit() });
     processes.advance(ms(50));
     assert_eq!(processes.take_grants().len(), 2);
+}
+
+#[test]
+fn a_delegate_polls_as_often_as_its_followers_would() {
+    let (mut processes, holders) = Processes::with_full_semaphore(0, false);
+    processes.acquire(1, AcquireParams { retry: RetryPolicy::new(ms(30_000), ms(8000), ms(8000)), ..permit() });
+    processes.acquire(1, AcquireParams { retry: RetryPolicy::new(ms(30_000), ms(50), ms(1000)), ..permit() });
+    processes.advance(ms(600));
+
+    holders.into_iter().for_each(|holder| processes.release(holder));
+    assert_eq!(processes.take_grants_for_a_second().len(), 2);
+}
+
+#[test]
+fn polls_for_followers_do_not_use_up_the_retries_of_their_delegate() {
+    let (mut processes, holders) = Processes::with_full_semaphore(0, false);
+    let limit = Some(RetryLimit { count: 3, total_delay: ms(3000) });
+    let retry = RetryPolicy { limit, ..RetryPolicy::new(ms(3000), ms(1000), ms(1000)) };
+    let delegate = processes.acquire(1, AcquireParams { retry, ..permit() });
+
+    for _ in 0..10 {
+        processes.acquire(1, AcquireParams { retry: RetryPolicy::new(ms(30_000), ms(50), ms(1000)), ..permit() });
+        processes.advance(ms(60));
+    }
+    holders.into_iter().for_each(|holder| processes.release(holder));
+    assert!(processes.take_grants_for_a_second().contains(&(1, delegate)));
 }
 
 #[test]
@@ -186,11 +221,15 @@ fn a_call_for_many_keys_reads_awaits_and_notifies_only_those_that_matter() {
 }
 
 #[test]
-fn a_waiter_gets_its_keys_although_two_nodes_each_have_a_leftover_of_another() {
-    let mut processes = Processes::new(1);
-    processes.nodes[0].set_forever("a", OTHER_LOCK);
-    processes.nodes[1].set_forever("b", OTHER_LOCK);
+fn a_call_gets_its_keys_although_two_nodes_each_have_a_leftover_of_another() {
+    let waiter = || multi_key(&["a", "b", "c"]);
 
-    let slot = processes.acquire(0, multi_key(&["a", "b", "c"]));
-    assert_eq!(processes.take_grants(), [(0, slot)]);
+    for params in [waiter(), AcquireParams { retry: RetryPolicy::NO_WAIT, ..waiter() }] {
+        let mut processes = Processes::new(1);
+        processes.nodes[0].set_forever("a", OTHER_LOCK);
+        processes.nodes[1].set_forever("b", OTHER_LOCK);
+
+        let slot = processes.acquire(0, params);
+        assert_eq!(processes.take_grants(), [(0, slot)]);
+    }
 }

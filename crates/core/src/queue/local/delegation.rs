@@ -12,6 +12,7 @@
 //! Exclusive calls need none of this, because only the head of their queue is eligible.
 
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
 use super::order::WaiterOrder;
 use super::{LocalQueue, LocalQueues, QueueHandle, QueueIds};
@@ -25,13 +26,20 @@ use crate::slab::SlotId;
 pub(super) struct Delegation {
     pub(super) delegate: SlotId,
     followers: BTreeMap<WaiterOrder, SlotId>,
+    /// The shortest `delay_max` among the calls that have followed since there was no follower.
+    follower_delay: Duration,
     /// The permits that the delegate has last heard are free, and that no other waiter has gone for yet.
     spare_permits: PermitMask,
 }
 
 impl Delegation {
     fn new(delegate: SlotId) -> Self {
-        Self { delegate, followers: BTreeMap::new(), spare_permits: PermitMask::default() }
+        Self {
+            delegate,
+            followers: BTreeMap::new(),
+            follower_delay: Duration::MAX,
+            spare_permits: PermitMask::default(),
+        }
     }
 }
 
@@ -69,11 +77,24 @@ impl LocalQueue {
 }
 
 impl LocalQueues {
-    /// Makes the call a follower if another call is the delegate for its mode, and returns whether it did.
-    pub(crate) fn follow_delegate(&mut self, call: SlotId, handle: &QueueHandle) -> bool {
+    /// Makes the call a follower if another call is the delegate for its mode, and returns whether it did. The call
+    /// itself would have polled at least once in each `delay_max`.
+    pub(crate) fn follow_delegate(&mut self, call: SlotId, handle: &QueueHandle, delay_max: Duration) -> bool {
         let order = self.order(call);
-        let delegation = self.delegation_mut(handle).filter(|delegation| delegation.delegate != call);
-        delegation.map(|delegation| delegation.followers.insert(order, call)).is_some()
+        let Some(delegation) = self.delegation_mut(handle).filter(|delegation| delegation.delegate != call) else {
+            return false;
+        };
+
+        let delay = if delegation.followers.is_empty() { Duration::MAX } else { delegation.follower_delay };
+        delegation.follower_delay = delay.min(delay_max);
+        delegation.followers.insert(order, call);
+        true
+    }
+
+    /// The longest that this call may sleep between two polls for the sake of its followers, if it has any.
+    pub(crate) fn follower_delay(&self, call: SlotId, handle: &QueueHandle) -> Option<Duration> {
+        let delegation = self.delegation(handle).filter(|delegation| delegation.delegate == call)?;
+        (!delegation.followers.is_empty()).then_some(delegation.follower_delay)
     }
 
     /// Makes a call that has to wait for another process the delegate, unless its mode has one already. It
