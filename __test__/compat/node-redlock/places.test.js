@@ -166,6 +166,21 @@ describe('the retry settings of redlock 4', () => {
   }
 })
 
+describe('a server that has just restarted', () => {
+  const one = useCluster(1)
+
+  for (const settings of [{ retryCount: 0 }, { retryCount: 1, retryDelay: 10 }]) {
+    test(`grants a lock to a call with ${JSON.stringify(settings)}`, async (t) => {
+      await one.servers[0].restart()
+      const redlock = new replacement(await connectIoredis(t, one.urls), settings)
+
+      const lock = await redlock.acquire([uniqueKey()], 30_000)
+      assert.ok(lock.expiration > Date.now())
+      await lock.release()
+    })
+  }
+})
+
 describe('a lock that only one of the two live nodes has', () => {
   const three = useCluster(3)
 

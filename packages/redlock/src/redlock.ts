@@ -1,7 +1,6 @@
 import { EventEmitter } from 'node:events'
 import {
   isLockError,
-  LockContendedError,
   type LockError,
   type Lock as QuorlockLock,
   QuorumUnavailableError,
@@ -225,16 +224,25 @@ export class Redlock extends EventEmitter {
     }
 
     try {
-      // The first attempt asks the servers even if this process holds the lock, because a test may have called
-      // FLUSHALL. Like each of redlock's attempts, it ends with its votes, even if they are split.
-      return await quorlock.withLock(key, durationMs, run, { ...options, retryCount: 0 }).catch((error: unknown) => {
-        const isRefusal = error instanceof LockContendedError || error instanceof QuorumUnavailableError
-        if (isAcquired || !isRefusal || retryCount === 0) throw error
+      if (retryCount === 0) {
+        try {
+          return await quorlock.withLock(key, durationMs, run, { ...options, retryCount: 0 })
+        } catch (error) {
+          if (isAcquired || !isUnanswered(error)) throw error
+        }
+      }
 
-        const wait = Math.max(0, Math.min(Math.floor(deadlineMs - performance.now()), LONGEST_MS))
-        const retries = wait === 0 ? { retryCount: 0 } : { wait }
-        return quorlock.withLock(key, durationMs, run, { ...options, ...retries })
+      // This attempt asks the servers even if this process holds the lock, because a test may have called FLUSHALL. It
+      // also waits for servers that are restarting, whatever `retryCount` is.
+      const result = await quorlock.tryWithLock(key, durationMs, run, options).catch((error: unknown) => {
+        if (isAcquired || !(error instanceof QuorumUnavailableError)) throw error
       })
+      if (isAcquired) return result as T
+
+      const wait = Math.max(0, Math.min(Math.floor(deadlineMs - performance.now()), LONGEST_MS))
+      // Once its retries are used up, redlock does not try again after a split vote.
+      const retries = wait === 0 ? { retryCount: 0 } : { wait }
+      return await quorlock.withLock(key, durationMs, run, { ...options, ...retries })
     } catch (error) {
       if (isAcquired) throw error
 
@@ -274,6 +282,14 @@ export class Redlock extends EventEmitter {
     const membershipSize = nodeNames.length
     return { membershipSize, quorumSize: Math.floor(membershipSize / 2) + 1, votesFor, votesAgainst }
   }
+}
+
+/**
+ * Whether an attempt has failed only for lack of votes. That of redlock would not have ended yet, because its clients hold
+ * a command back until they have reconnected, or until a cluster is up.
+ */
+function isUnanswered(error: unknown): boolean {
+  return error instanceof QuorumUnavailableError && !error.votes.some(({ vote }) => vote === 'refused')
 }
 
 /** Keeps the settings that are numbers, so that any other value leaves the default in place. */
