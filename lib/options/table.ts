@@ -117,7 +117,12 @@ export const OPTIONS: OptionTable = {
   },
   ttl: { methods: { createLock: true }, postgres: true },
   renew: { methods: CALLS, postgres: true, validate: validateBoolean },
-  maxHold: { methods: { ...INSTANCE, ...CALLS }, validate: millisecondsOrInfinity(MIN_TTL_MS), default: Infinity },
+  maxHold: {
+    methods: { ...INSTANCE, ...CALLS },
+    postgres: true,
+    validate: millisecondsOrInfinity(MIN_TTL_MS),
+    default: Infinity,
+  },
   fencing: { methods: INSTANCE, validate: validateBoolean, default: false },
   restartGuard: {
     methods: INSTANCE,

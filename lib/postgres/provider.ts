@@ -43,7 +43,7 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * call that wants a key exclusively occupies a connection for as long as it waits for holders with `shared: true`. Keys
  * are hashed to 64 bits, so two keys with the same hash exclude each other.
  *
- * No call takes `limit` or `maxHold`, and of the events, only `lost` is emitted.
+ * No call takes `limit` or `ticket`, and of the events, only `lost` is emitted.
  *
  * A `QuorumUnavailableError` means here that Postgres or the pool did not respond, or that the server is a replica.
  *
@@ -54,7 +54,7 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * const pool = new Pool()
  * pool.on('error', console.error)
  *
- * const locks = new PostgresLockProvider({ pool })
+ * const locks = new PostgresLockProvider({ pool, maxHold: 600_000 })
  * await locks.withLock('job:report', 5000, sendReport)
  * ```
  */

@@ -52,7 +52,9 @@ export interface PostgresLockOptions {
   maxTtl?: number | undefined
 
   /**
-   * For how long a lock is renewed, in milliseconds: 10 to 2^31 - 1, or `Infinity`.
+   * For how long a lock is renewed, in milliseconds: 10 to 2^31 - 1, or `Infinity`. A call can override it.
+   *
+   * A held lock occupies a connection and keeps its process alive. Without a limit, work that hangs does so for ever.
    *
    * @default Infinity
    */
@@ -63,7 +65,7 @@ export interface PostgresLockOptions {
  * The options of `acquire` and `tryAcquire`. By default, the delay between attempts starts at 20 ms and grows to at
  * most 250 ms.
  */
-export type PostgresAcquireOptions = Omit<AcquireOptions, 'limit' | 'maxHold' | 'ticket'>
+export type PostgresAcquireOptions = Omit<AcquireOptions, 'limit' | 'ticket'>
 
 /** The options of `withLock`, whose delays have the same defaults as in {@link PostgresAcquireOptions}. */
-export type PostgresWithLockOptions = Omit<WithLockOptions, 'limit' | 'maxHold' | 'ticket'>
+export type PostgresWithLockOptions = Omit<WithLockOptions, 'limit' | 'ticket'>

@@ -5,6 +5,7 @@
 const { before, after } = require('node:test')
 const { Pool, Client } = require('../../../testbed/peers').loadTool('pg')
 const { PostgresLockProvider } = require('../../../dist/postgres')
+const { TcpProxy } = require('../../../testbed/proxy')
 
 async function startPostgres() {
   const { startPostgres: start } = await import('../../../testbed/postgres.mjs')
@@ -21,6 +22,14 @@ function usePostgres() {
   })
   after(() => started?.stop())
   return server
+}
+
+/** Starts a proxy in front of the Postgres at `url`, and resolves with the proxy and its URL. */
+async function startPostgresProxy(t, url) {
+  const { username, pathname, searchParams } = new URL(url.replace('@/', '@localhost/'))
+  const proxy = await TcpProxy.start(`${searchParams.get('host')}/.s.PGSQL.5432`)
+  t.after(() => proxy.stop())
+  return { proxy, url: `postgres://${username}@127.0.0.1:${proxy.port}${pathname}` }
 }
 
 /** The connections that are checked out of each pool. */
@@ -72,6 +81,7 @@ async function countAdvisoryLocks(pool) {
 
 module.exports = {
   startPostgres,
+  startPostgresProxy,
   usePostgres,
   endPool,
   makePool,

@@ -12,6 +12,7 @@ const {
   openPool,
   openProvider,
   startPostgres,
+  startPostgresProxy,
   usePostgres,
   Client,
   PostgresLockProvider,
@@ -23,7 +24,6 @@ const {
   QuorumUnavailableError,
   RedlockClosedError,
 } = require('../../helpers/quorlock')
-const { TcpProxy } = require('../../../testbed/proxy')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { describeThrowIfLost } = require('../lifecycle/throw-if-lost')
 
@@ -245,7 +245,7 @@ test('after the timeout of close(), a Postgres lock keeps rivals out until its d
   const [{ provider, pool }, { provider: rival }] = [openProvider(t, pg.url), openProvider(t, pg.url)]
   const key = uniqueKey()
   let release
-  await provider.withLock(key, 60_000, () => {}, { deferRelease: (given) => (release = given) })
+  await provider.withLock(key, 60_000, () => {}, { maxHold: 600_000, deferRelease: (given) => (release = given) })
 
   await provider.close({ timeout: 0 })
   await pool.query('SELECT pg_sleep(0.2)')
@@ -371,6 +371,37 @@ test('a renewed Postgres lock outlives its TTL and ends after maxHold, which doe
   const ms = performance.now() - since
   assert.equal(signal.reason.reason, 'maxHold')
   assert.ok(ms > 4000, `the lock ended after ${ms} ms`)
+})
+
+async function waitForLoss({ signal }) {
+  await waitFor(() => signal.aborted, { deadline: 60_000 })
+  return signal.reason.reason
+}
+
+test("a call's maxHold ends a renewed Postgres lock and returns its connection, whichever method has taken it", async (t) => {
+  const { provider, pool } = openProvider(t, pg.url)
+  const options = { renew: true, maxHold: 4000 }
+  const unlimited = await provider.acquire(uniqueKey(), 60_000, { renew: true })
+
+  const reasons = await Promise.all([
+    provider.acquire(uniqueKey(), 4000, options).then(waitForLoss),
+    provider.tryAcquire(uniqueKey(), 4000, options).then(waitForLoss),
+    provider.withLock(uniqueKey(), 4000, waitForLoss, options),
+    provider.tryWithLock(uniqueKey(), 4000, waitForLoss, options),
+    provider.withLock(uniqueKey(), 4000, (lock) => lock, { ...options, deferRelease: () => {} }).then(waitForLoss),
+  ])
+
+  assert.deepEqual(reasons, Array(5).fill('maxHold'))
+  await waitFor(() => pool.totalCount - pool.idleCount === 1)
+  assert.equal(await unlimited.release(), 'released')
+})
+
+test("a call's maxHold takes precedence over that of its PostgresLockProvider", async (t) => {
+  const { provider } = openProvider(t, pg.url, { maxHold: 4000 })
+  const unlimited = await provider.acquire(uniqueKey(), 4000, { renew: true, maxHold: Infinity })
+
+  assert.equal(await provider.withLock(uniqueKey(), 5000, waitForLoss), 'maxHold')
+  assert.equal(await unlimited.release(), 'released')
 })
 
 /** Ends every connection that has an advisory lock, and waits until they have ended. */
@@ -615,16 +646,8 @@ for (const index of [0, 1]) {
   })
 }
 
-/** Starts a proxy in front of Postgres, and resolves with the proxy and its URL. */
-async function startPostgresProxy(t) {
-  const { username, pathname, searchParams } = new URL(pg.url.replace('@/', '@localhost/'))
-  const proxy = await TcpProxy.start(`${searchParams.get('host')}/.s.PGSQL.5432`)
-  t.after(() => proxy.stop())
-  return { proxy, url: `postgres://${username}@127.0.0.1:${proxy.port}${pathname}` }
-}
-
 test('the signal of a Postgres lock aborts when the network drops all packets', async (t) => {
-  const { proxy, url } = await startPostgresProxy(t)
+  const { proxy, url } = await startPostgresProxy(t, pg.url)
   const { provider } = openProvider(t, url, { answerTimeout: 500 })
   const { signal } = await provider.acquire(uniqueKey(), 60_000)
   proxy.halfOpen()
@@ -633,7 +656,7 @@ test('the signal of a Postgres lock aborts when the network drops all packets', 
 })
 
 test('acquire() rejects, and the process does not crash, if Postgres closes a connection just as the pool hands it out', async (t) => {
-  const { proxy, url } = await startPostgresProxy(t)
+  const { proxy, url } = await startPostgresProxy(t, pg.url)
   const { provider } = openProvider(t, url)
 
   const ready = Buffer.from([0x5a, 0, 0, 0, 5, 0x49])
@@ -671,7 +694,7 @@ test('with `deferRelease`, a Postgres lock stays held after the callback until `
   const deferRelease = (given) => {
     release = given
   }
-  const lock = await provider.withLock(key, 20_000, (held) => held, { deferRelease })
+  const lock = await provider.withLock(key, 20_000, (held) => held, { maxHold: 600_000, deferRelease })
   assert.equal(await provider.tryAcquire(key, 20_000), null)
   release()
   await (await provider.acquire(key, 20_000, { wait: 20_000 })).release()
