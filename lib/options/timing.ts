@@ -28,7 +28,7 @@ export const TIMING = {
   /** How often a `FallbackLock` without a quorum looks for the changes of its nodes that have no event. */
   recheckInterval: 500,
 
-  /** How often a lock in Postgres sends a statement. Postgres ends its transaction after a minute without one. */
+  /** How often a lock in Postgres sends a statement. Postgres ends a transaction that stays idle for too long. */
   postgresKeepAlive: 5000,
 
   /** How long a quorum must have been back before a `FallbackLock` takes its next loss for a new outage. */

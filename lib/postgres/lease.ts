@@ -22,19 +22,25 @@ interface LeaseParts {
 
 export const LOSS_MESSAGES: LossMessages = {
   expired: 'it expired because its ttl passed without a renewal',
-  gone: 'the connection to Postgres that held it is gone',
+  gone: 'the connection to Postgres that held it has broken or stopped responding',
   maxHold: 'it reached maxHold, the time limit that was set for its renewal',
   stalled: 'automatic renewal stopped because the event loop was blocked for a minute',
   closed: 'its PostgresLockProvider was closed while the lock was still held',
   released: 'it has already been released',
 }
 
+/** The losses of a TTL lock that has run for all the time that its holder was promised. */
+const EXPIRIES = new Set<api.LostReason | undefined>(['expired', 'maxHold', 'stalled'])
+
 /**
  * Gives advisory locks the lifetime of a lease.
  *
  * The transaction provides the mutual exclusion, but Postgres knows nothing of a TTL. So the lease also holds the *TTL
  * lock*, an in-memory lock that nobody contends for, and that takes care of expiry, renewal and `maxHold`. The user's
- * lock is lost as soon as either of the two ends.
+ * lock is lost as soon as either of the two ends, or the connection falls silent.
+ *
+ * Only its holder frees a key early. So after a loss that cuts the validity short, such as a silence or `close()`, the
+ * transaction stays open until the release, or for up to one TTL.
  *
  * The lease also owns the call's *local lock*, behind which the other calls of this process are queued. It ends all
  * three together.
@@ -68,23 +74,32 @@ export class PostgresLease extends Lease {
     this.#expiresAt = request.renew ? Infinity : this.#keepUntil
 
     ttlLock.signal.addEventListener('abort', () => this.poll(), { once: true })
-    transaction.onBroken = () => this.poll()
+    transaction.onFault = () => this.poll()
   }
 
   protected getValidity(): number {
-    return this.#transaction.hasEnded ? 0 : this.#ttlLock.remaining
+    return this.#transaction.hasEnded || this.#transaction.isSilent ? 0 : this.#ttlLock.remaining
   }
 
-  /** Reports the lock as lost if the transaction or the TTL lock has ended. */
+  /** Reports the lock as lost if the transaction is silent, or if it or the TTL lock has ended. */
   protected poll(): void {
     const reason = this.#getLossReason()
     if (reason === undefined || this.#endPromise !== null) return
 
     this.#isLost = true
     const isNewLoss = !this.#isHeldForTtl && !this.isDetached && this.markLost(reason, NO_VOTES)
-    if (reason === 'closed' && !this.#isHeldForTtl) this.#endAtExpiry()
+    if (this.#mustKeepKeys()) this.#endAtExpiry()
     else this.#end()
     if (isNewLoss) this.reportLoss(reason)
+  }
+
+  /** Whether the keys of a lost lock have to stay taken. */
+  #mustKeepKeys(): boolean {
+    const reason = this.#getTtlLossReason()
+    if (this.#transaction.hasEnded || EXPIRIES.has(reason)) return false
+
+    // Nobody is working any more, so `pool.end()` should not have to wait for this connection.
+    return !(this.#isHeldForTtl && reason === 'closed')
   }
 
   /** The holder may still be writing, so unless it releases the lock, the next one has to wait as it would in Redis. */
@@ -96,7 +111,7 @@ export class PostgresLease extends Lease {
   /** Extends the TTL lock once Postgres has confirmed that the transaction is still open. */
   protected async extendInStore(ttl: number): Promise<void> {
     await this.#transaction
-      .keepAlive()
+      .keepAlive(ttl)
       .then(() => this.#ttlLock.extend(ttl))
       .catch(() => this.poll())
 
@@ -138,7 +153,10 @@ export class PostgresLease extends Lease {
 
   #getLossReason(): LockLostError['reason'] | undefined {
     if (this.#transaction.hasEnded) return 'gone'
+    return this.#getTtlLossReason() ?? (this.#transaction.isSilent ? 'gone' : undefined)
+  }
 
+  #getTtlLossReason(): LockLostError['reason'] | undefined {
     const { reason: error } = this.#ttlLock.signal
     return error instanceof LockLostError ? error.reason : undefined
   }

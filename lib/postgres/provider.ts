@@ -36,8 +36,9 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * Provides locks through Postgres advisory locks, either as the fallback of a `FallbackLock` or without Redis at all.
  *
  * Each lock is a transaction that does nothing else, and that this process ends when the TTL expires. If the connection
- * breaks, the lock is lost at once, with the reason `'gone'`. `lock.extend()` checks with Postgres that the transaction
- * is still there.
+ * breaks, the lock is lost at once, with the reason `'gone'`. It is also lost if Postgres does not reply within
+ * `answerTimeout`, but its key then stays taken until you release it, or for up to one TTL. `lock.extend()` checks with
+ * Postgres that the transaction is still there.
  *
  * Calls in one process acquire a lock in the order in which they were made, but there is no order between processes. A
  * call that wants a key exclusively occupies a connection for as long as it waits for holders with `shared: true`. Keys

@@ -151,8 +151,9 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   #toPostgresRequest(request: LockRequest): PostgresRequest {
     const { namespace, retry } = this.settings
     const ids = [request.keys ?? request.key].flat().map((key) => hashKey(namespace, key))
+    const advisoryLocks = { ids, shared: request.holdOptions.shared, ttl: request.ttl }
 
-    return { ...request, advisoryLocks: { ids, shared: request.holdOptions.shared }, retry: request.retry ?? retry }
+    return { ...request, advisoryLocks, retry: request.retry ?? retry }
   }
 
   #lockInMemory(key: api.LockKey, ttl: number, options: api.AcquireOptions): Promise<Lease> {

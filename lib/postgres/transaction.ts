@@ -14,6 +14,8 @@ export interface AdvisoryLocks {
   /** One signed 64-bit integer for each key, in decimal. */
   readonly ids: readonly string[]
   readonly shared: boolean
+  /** For how long the holder may rely on them after each sign of life. */
+  readonly ttl: number
 }
 
 /** Makes an attempt wait inside Postgres for locks that others hold in shared mode. */
@@ -48,10 +50,8 @@ type Reply = QueryResult | QueryResult[]
 /** Node.js does not document the handle of a socket, and has no file descriptor for it on Windows. */
 type SocketWithHandle = Duplex & { _handle?: { fd?: number } | null }
 
-/**
- * Makes Postgres end the transaction if this process sends nothing for a minute. Sending it again restarts that time.
- */
-const KEEP_ALIVE_SQL = 'SET LOCAL idle_in_transaction_session_timeout = 60000'
+/** However short the TTL, a lock outlasts an event loop that is blocked for this long, as it does in Redis. */
+const MIN_IDLE_TIMEOUT_MS = 60_000
 
 /** The SQLSTATEs of a statement that has exceeded its `lock_timeout`, or its `statement_timeout`. */
 const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
@@ -66,23 +66,28 @@ function noop(): void {}
  * in which an idle transaction holds no snapshot, so nothing else in Postgres has to wait for it.
  *
  * If a statement fails or times out, we no longer know the state of the transaction. We then destroy the connection,
- * which releases all of its locks.
+ * which releases all of its locks. The exception is a keep-alive that times out: Postgres probably still has the locks,
+ * and their holder may be writing. So the transaction only becomes *silent*, and stays open until its lease ends it.
  */
 export class Transaction {
-  /** Called when the connection breaks or is destroyed. */
-  onBroken: () => void = noop
+  /** Called when the connection falls silent, breaks or is destroyed. */
+  onFault: () => void = noop
 
   readonly #client: PoolClient
   readonly #answerTimeoutMs: number
   readonly #onError = () => this.#destroy()
   /** Resolves when the latest statement has succeeded or failed. */
   #lastQuery: Promise<unknown> = Promise.resolve()
+  /** The longest TTL that the locks have had. */
+  #longestTtl: number
+  #isSilent = false
   #isReleased = false
   #cancelKeepAlive: (() => void) | undefined
 
-  private constructor(client: PoolClient, answerTimeoutMs: number) {
+  private constructor(client: PoolClient, answerTimeoutMs: number, ttl: number) {
     this.#client = client
     this.#answerTimeoutMs = answerTimeoutMs
+    this.#longestTtl = ttl
 
     // Without a listener, an error on the connection would end the process.
     client.on('error', this.#onError)
@@ -102,8 +107,8 @@ export class Transaction {
     wait: BlockingWait | null,
     canWait: boolean,
   ): Promise<AttemptResult> {
-    const transaction = await Transaction.#connect(pool, answerTimeoutMs)
-    const sql = buildAttemptSql(locks, wait, canWait)
+    const transaction = await Transaction.#connect(pool, answerTimeoutMs, locks.ttl)
+    const sql = buildAttemptSql(locks, transaction.#idleTimeoutMs, wait, canWait)
 
     let reply: Reply | null
     if (wait === null) {
@@ -130,13 +135,13 @@ export class Transaction {
     return { transaction: null, sharedByOthers: sharers && [...new Set([...(wait?.ids ?? []), refused, ...sharers])] }
   }
 
-  static async #connect(pool: Pool, answerTimeoutMs: number): Promise<Transaction> {
+  static async #connect(pool: Pool, answerTimeoutMs: number, ttl: number): Promise<Transaction> {
     // The pool removes its own error listener before it calls back. We use the callback to add ours synchronously,
     // because with the pool's promise an error could arrive in between.
     const connected = new Promise<Transaction>((resolve, reject) => {
       pool.connect((error, client) => {
         if (error) reject(error)
-        else resolve(new Transaction(client as PoolClient, answerTimeoutMs))
+        else resolve(new Transaction(client as PoolClient, answerTimeoutMs, ttl))
       })
     })
 
@@ -160,12 +165,43 @@ export class Transaction {
     return isClosedByPeer(socket?._handle?.fd)
   }
 
-  /** Rejects if the connection is gone, and with it the locks. */
-  keepAlive(): Promise<unknown> {
-    return this.#query(KEEP_ALIVE_SQL)
+  /** Whether Postgres has failed to confirm the locks in time. A late reply does not undo that. */
+  get isSilent(): boolean {
+    return this.#isSilent
   }
 
-  /** Releases the locks, and returns the connection to the pool. */
+  /**
+   * For how long Postgres keeps the transaction if this process sends nothing. We only notice a silence when the next
+   * keep-alive times out, and the holder has one TTL from then on.
+   */
+  get #idleTimeoutMs(): number {
+    const neededMs = TIMING.postgresKeepAlive + this.#answerTimeoutMs + this.#longestTtl
+    return Math.min(MAX_MS, Math.max(MIN_IDLE_TIMEOUT_MS, neededMs))
+  }
+
+  /**
+   * Rejects if the connection is gone or silent.
+   *
+   * @param ttl the new TTL, if the locks are being extended
+   */
+  async keepAlive(ttl = 0): Promise<void> {
+    this.#longestTtl = Math.max(this.#longestTtl, ttl)
+
+    // The pool's `query_timeout` would look like a failure, and with `pipeline: true` it closes the connection.
+    const query = { text: buildKeepAliveSql(this.#idleTimeoutMs), query_timeout: MAX_MS }
+    const reply = this.#enqueue(query)
+    reply.catch(() => this.#destroy())
+
+    try {
+      await withTimeout(this.#answerTimeoutMs, reply, 'no answer')
+    } catch (error) {
+      this.#isSilent = true
+      this.onFault()
+      throw error
+    }
+  }
+
+  /** Releases the locks, and returns the connection to the pool. Destroys it if Postgres does not reply in time. */
   async end(): Promise<void> {
     // Monitoring tools count a ROLLBACK as a failure. COMMIT does not wait for the disk, because nothing was written.
     await this.#query('COMMIT')
@@ -174,7 +210,14 @@ export class Transaction {
 
   /** The periodic statement also detects a dead connection, of which there may be no other sign after a failover. */
   #scheduleKeepAlive(): void {
-    const sendKeepAlive = () => this.keepAlive().then(() => this.#scheduleKeepAlive(), noop)
+    if (this.#isReleased) return
+
+    const sendKeepAlive = async () => {
+      await this.keepAlive().catch(noop)
+      // Statements must not pile up behind one that is still unanswered.
+      await this.#lastQuery
+      this.#scheduleKeepAlive()
+    }
     this.#cancelKeepAlive = systemClock.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
@@ -196,24 +239,27 @@ export class Transaction {
   }
 
   async #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
-    // We queue the statements ourselves, because pg has deprecated its own queue.
-    const reply = this.#lastQuery.then(() => {
-      if (this.#isReleased) throw voteError('CONNECT', 'the connection was ended')
-      return this.#client.query(query)
-    })
-    this.#lastQuery = reply.catch(noop)
-
     try {
-      return await withTimeout(timeoutMs, reply, 'no answer')
+      return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer')
     } catch (error) {
       this.#destroy()
       throw error
     }
   }
 
+  /** We queue the statements ourselves, because pg has deprecated its own queue. */
+  #enqueue(query: string | QueryConfig): Promise<Reply> {
+    const reply = this.#lastQuery.then(() => {
+      if (this.#isReleased) throw voteError('CONNECT', 'the connection was ended')
+      return this.#client.query(query)
+    })
+    this.#lastQuery = reply.catch(noop)
+    return reply
+  }
+
   #destroy(): void {
     this.#releaseClient({ isReusable: false })
-    this.onBroken()
+    this.onFault()
   }
 
   /** Returns the connection to the pool, which closes it unless it is reusable. */
@@ -232,19 +278,29 @@ export class Transaction {
   }
 }
 
+/** Builds the statement that makes Postgres end an idle transaction. Sending it again restarts that time. */
+function buildKeepAliveSql(idleTimeoutMs: number): string {
+  return `SET LOCAL idle_in_transaction_session_timeout = ${idleTimeoutMs}`
+}
+
 /**
  * Builds the statements that begin the transaction and try the locks.
  *
  * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
  * could each get some of them, and both fail.
  */
-function buildAttemptSql({ ids, shared }: AdvisoryLocks, wait: BlockingWait | null, canWait: boolean): string {
+function buildAttemptSql(
+  { ids, shared }: AdvisoryLocks,
+  idleTimeoutMs: number,
+  wait: BlockingWait | null,
+  canWait: boolean,
+): string {
   const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
   const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN '${id}'`)
 
   return `
       BEGIN ISOLATION LEVEL READ COMMITTED;
-      ${KEEP_ALIVE_SQL};
+      ${buildKeepAliveSql(idleTimeoutMs)};
       ${wait === null ? '' : buildWaitSql(wait)}
       SELECT refused, ${canWait && !shared ? buildSharersSql(ids) : 'NULL'} AS sharers, pg_is_in_recovery() AS replica
       FROM (SELECT CASE ${tries.join(' ')} END AS refused) AS tried`

@@ -37,7 +37,8 @@ export interface PostgresLockOptions {
 
   /**
    * How long the pool may take to provide a connection, and how long Postgres may take to reply, in milliseconds: 1 to
-   * 2^31 - 1. An attempt gets this much time even if that takes the call beyond its `wait`.
+   * 2^31 - 1. An attempt gets this much time even if that takes the call beyond its `wait`. A held lock is lost if
+   * Postgres takes longer to confirm it.
    *
    * @default 2000
    */
