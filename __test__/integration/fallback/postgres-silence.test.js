@@ -31,9 +31,9 @@ async function setUp(t, poolOptions) {
     countBusyConnections: () => pool.totalCount - pool.idleCount,
     waitUntilFree: () => rival.withLock(key, 60_000, () => {}, PATIENTLY),
 
-    /** The rival waits, since Postgres takes a moment to notice a connection that has been closed. */
+    /** The rival waits, since ending a transaction on a silent connection takes one `answerTimeout`. */
     async assertTaken() {
-      assert.equal(await rival.tryAcquire(key, 60_000, { wait: 500 }), null)
+      assert.equal(await rival.tryAcquire(key, 60_000, { wait: 1.5 * ANSWER_TIMEOUT_MS }), null)
     },
   }
 }
