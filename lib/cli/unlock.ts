@@ -1,12 +1,7 @@
-// `quorlock unlock <key>`: revokes a lock.
-//
-// The key is not deleted. It gets a different value and keeps its TTL, so the holder's next renewal fails, and no other
-// process can acquire the lock until the time for which the holder relies on it has run out.
-//
-// A key that is in transit has no holder who relies on it, and may last for hours, so its ticket is deleted.
+// `quorlock unlock <key>`: shows the operator a lock, and revokes it once that is confirmed.
 
 import { createInterface } from 'node:readline/promises'
-import { type AdminNode, isErrorReply, readServerTime, send } from '../admin/connection'
+import { readServerTime } from '../admin/connection'
 import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { escapeControlChars } from '../errors/describe'
 import { validateInteger } from '../errors/validate'
@@ -34,27 +29,8 @@ import {
   readKey,
 } from './keys'
 import { connectNodes } from './nodes'
-import { formatDefinitions, formatDuration, formatTimeOfDay, print } from './print'
-
-/**
- * Replaces the value ARGV[1] of the lock KEYS[1] with ARGV[2]. Returns the remaining time in milliseconds, or 0 if the
- * value has changed. The value of a shared lock is that of one of its holders and changes often, so any two shared
- * values count as equal.
- */
-const REVOKE_SCRIPT = `
-  local shared = ' shared$'
-  local value = redis.call('GET', KEYS[1]) or ''
-  if value ~= ARGV[1] and not (value:find(shared) and ARGV[1]:find(shared)) then return 0 end
-  local left = redis.call('PTTL', KEYS[1])
-  -- A server that is out of memory rejects SET, unless the script has already written something.
-  if left > 0 then redis.call('PEXPIRE', KEYS[1], left) end
-  redis.call('SET', KEYS[1], ARGV[2], 'XX', 'KEEPTTL')
-  return left`
-
-/** Deletes KEYS[1] if it has the value ARGV[1]. Returns 1 if it has, and 0 otherwise. */
-const DELETE_SCRIPT = `
-  if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-  return redis.call('DEL', KEYS[1])`
+import { formatDefinitions, formatDuration, print } from './print'
+import { deleteTicket, formatFreeAt, type Outcome, revoke } from './revoke'
 
 interface UnlockOptions extends JsonOption {
   permit?: string
@@ -68,16 +44,6 @@ interface Target extends KeyLocation {
   /** The key with its prefix, as `list` shows it. */
   key: string
   permit: number
-}
-
-/** How the command ended. `--json` prints these names. */
-interface Outcome {
-  code: ExitCode
-  text: string
-  /** On how many nodes the lock was revoked, or the ticket deleted. */
-  changed?: number
-  /** The time until the key is free, in milliseconds. */
-  freeIn?: number
 }
 
 export const command: Command<UnlockOptions> = {
@@ -203,10 +169,6 @@ function formatConsequences(held: MergedPermit, lockValue: LockValue | null, ser
   ].join('\n')
 }
 
-function formatFreeAt(remainingMs: number): string {
-  return `free at ${formatTimeOfDay(remainingMs)} (in ${formatDuration(remainingMs)})`
-}
-
 /** Has the operator type the key, and resolves with whether it matches. */
 async function confirm(name: string): Promise<boolean> {
   if (!process.stdin.isTTY) {
@@ -227,49 +189,4 @@ async function confirm(name: string): Promise<boolean> {
   } finally {
     terminal.close()
   }
-}
-
-async function revoke(nodes: AdminNode[], permitKey: string, value: string): Promise<Outcome> {
-  const replies = await Promise.all(nodes.map((node) => runScript(node, REVOKE_SCRIPT, permitKey, value, REVOKED_ID)))
-  const ttls = replies.filter((reply) => reply !== null)
-
-  // The lock may have ended or changed hands while the operator was reading the prompt.
-  const goneCount = ttls.filter((ttl) => ttl === 0).length
-  if (goneCount > nodes.length / 2) return { code: 1, text: 'Too late: most nodes no longer have this lock.' }
-
-  const changed = ttls.filter((ttl) => ttl > 0).length
-  const where = `${changed} of ${nodes.length} nodes`
-  if (changed <= nodes.length / 2) {
-    return { code: 2, text: `Force-released on only ${where}. The holder may keep the lock.`, changed }
-  }
-
-  const freeIn = Math.max(...ttls)
-  return { code: 0, text: `Force-released on ${where}. The key is ${formatFreeAt(freeIn)}.`, changed, freeIn }
-}
-
-async function deleteTicket(nodes: AdminNode[], key: string, value: string): Promise<Outcome> {
-  const replies = await Promise.all(nodes.map((node) => runScript(node, DELETE_SCRIPT, key, value)))
-  const changed = replies.filter((reply) => reply === 1).length
-  const where = `${changed} of ${nodes.length} nodes`
-
-  if (replies.filter((reply) => reply !== null).length <= nodes.length / 2) {
-    return { code: 2, text: `Deleted the ticket on only ${where}. It may still be redeemed.`, changed }
-  }
-  if (changed === 0) return { code: 1, text: 'Too late: most nodes no longer have this ticket.' }
-
-  // The other nodes may have the lock of a receiver that was quicker.
-  if (changed <= nodes.length / 2)
-    return { code: 0, text: `Deleted what was left of the ticket, on ${where}.`, changed }
-  return { code: 0, text: `Deleted the ticket on ${where}. The key is free.`, changed, freeIn: 0 }
-}
-
-/** Resolves with the script's result, or with null if the node rejects the script or does not reply. */
-async function runScript(node: AdminNode, script: string, key: string, ...args: string[]): Promise<number | null> {
-  if (node.admin === undefined) return null
-
-  const [reply] = await send(node, ['EVAL', script, 1, key, ...args]).catch(() => [null])
-  if (isErrorReply(reply)) {
-    process.stderr.write(`quorlock: ${escapeControlChars(`${node.name} rejected the command: ${reply.error}`)}\n`)
-  }
-  return typeof reply === 'number' ? reply : null
 }

@@ -5,8 +5,6 @@
 // redis/redis#8387
 
 const assert = require('node:assert/strict')
-const { spawn, spawnSync } = require('node:child_process')
-const { once } = require('node:events')
 const { describe, test } = require('node:test')
 const { inspect } = require('node:util')
 const { waitUntilFree, waitUntilOnAllNodes } = require('../../faults/fault')
@@ -14,24 +12,10 @@ const { Clock, getClockSkipReason } = require('../../helpers/clock-shim')
 const { connectAllNodes, AS_OTHER_PROCESS, uniqueKey } = require('../../helpers/quorlock')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
-const { runForJson, main, quorlock, startProcess } = require('./command')
+const { runForJson, quorlock, startProcess } = require('./command')
+const { hasScript, QUORLOCK, runInTerminal } = require('./terminal')
 
-const QUORLOCK = `"${process.execPath}" "${main}"`
 const CTRL_Z = '\x1a'
-
-/** Runs a shell command in a terminal, where `unlock` asks for confirmation. `shown` is its output so far. */
-function runInTerminal(t, urls, command) {
-  // The user's own shell may have another syntax, and a dumb terminal has no line editing.
-  const env = { ...process.env, SHELL: '/bin/sh', TERM: 'xterm', QUORLOCK_NODES: urls.join() }
-  const child = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], { env })
-  t.after(() => child.kill('SIGKILL'))
-
-  const terminal = { shown: '', type: (keys) => child.stdin.write(keys), closed: once(child, 'close') }
-  child.stdout.on('data', (text) => {
-    terminal.shown += text
-  })
-  return terminal
-}
 
 describe('quorlock list, inspect, unlock', () => {
   const cluster = useCluster(3)
@@ -403,7 +387,6 @@ describe('quorlock list, inspect, unlock', () => {
     }
   })
 
-  const hasScript = process.platform === 'linux' && spawnSync('script', ['--version']).status === 0
   test('quorlock unlock says that it is too late if the lock is released before the operator confirms', {
     skip: !hasScript,
   }, async (t) => {
