@@ -8,7 +8,6 @@ import { computeHeldFor, parseLockValue, REVOKED_ID } from '../storage/lock-valu
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
   findClusterHint,
-  findDoubledPrefixHint,
   findOtherPrefixHint,
   formatForeignValue,
   formatHolder,
@@ -25,6 +24,7 @@ import {
   mergePermit,
   readKey,
 } from './keys'
+import { findMistypedKeyHint } from './mistyped-key'
 import { connectNodes } from './nodes'
 import { formatDuration, formatTable, formatTimeOfDay, print, printFindings, type TableRow, wrap } from './print'
 
@@ -57,7 +57,7 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
   const hasMajority = replyCount > nodes.length / 2
   const isFree = permits.length === 0
   const wantedBy = states.find((state) => state.wantedBy)?.wantedBy
-  const doubledPrefixHint = isFree ? await findDoubledPrefixHint(keyspace, name) : undefined
+  const mistypedKeyHint = isFree ? await findMistypedKeyHint(keyspace, name) : undefined
   const otherPrefixHint = isFree && wantedBy === undefined ? await findOtherPrefixHint(location) : undefined
   const clusterHint = isFree ? await findClusterHint(nodes) : undefined
 
@@ -66,7 +66,7 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
     lines.push(`UNKNOWN: ${replyCount} of ${nodes.length} nodes replied`)
   } else if (isFree) {
     const patternHint = looksLikePattern(name) ? formatPatternHint('inspect') : undefined
-    lines.push(wrap(doubledPrefixHint ?? patternHint ?? 'FREE'))
+    lines.push(wrap(mistypedKeyHint ?? patternHint ?? 'FREE'))
   }
 
   for (const permit of permits) {

@@ -2,9 +2,9 @@
 // operator expected to be locked may appear free.
 
 import { type AdminNode, isInCluster } from '../admin/connection'
-import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
+import type { KeyLocation } from '../admin/keyspace'
 import { mayBeLock, parseLockValue } from '../storage/lock-value'
-import { getPermitKey, isForeign, type KeyState, type MergedPermit, readKey } from './keys'
+import { getPermitKey, isForeign, type KeyState, type MergedPermit } from './keys'
 import { formatPrefix, readMemberships } from './membership'
 import { CLUSTER_HINT } from './nodes'
 import { formatNames, pluralize } from './print'
@@ -93,22 +93,4 @@ export async function findOtherPrefixHint({ nodes, prefix }: KeyLocation): Promi
   if (others.size === 0) return undefined
 
   return `The keyPrefix ${formatNames([...others].sort())} is also in use. To see its locks, pass --prefix.`
-}
-
-/**
- * `list` shows keys with their prefix, so an operator who copies a key from there and also passes `--prefix` gets the
- * prefix twice. Returns a hint if that is why the key appears free.
- */
-export async function findDoubledPrefixHint(keyspace: Keyspace, name: string): Promise<string | undefined> {
-  const prefix = keyspace.keyPrefix
-  if (prefix === '' || !name.startsWith(prefix)) return undefined
-
-  const { nodes, redisKey } = locateKey(keyspace, name.slice(prefix.length))
-  const states = await readKey(nodes, redisKey)
-  if (states.every(({ permits }) => permits.length === 0)) return undefined
-
-  return (
-    `${prefix}${name} is free, but ${name} is not. ` +
-    `--prefix is prepended to the key, so pass the key as ${name.slice(prefix.length)}`
-  )
 }

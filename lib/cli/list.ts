@@ -1,10 +1,11 @@
 // `quorlock list [pattern]`: scans the nodes, and shows the locks whose keys match the pattern.
 
+import { type Keyspace, locateKey } from '../admin/keyspace'
 import { findLocks, MAX_PERSISTENT_KEYS, SCAN_TIMEOUT_MS, type ScannedLock } from '../admin/scan'
 import { validateKey } from '../options/keys'
 import { REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
-import { formatHolder, NO_NAME, NO_NAME_HINT } from './key-messages'
+import { findOtherPrefixHint, formatHolder, NO_NAME, NO_NAME_HINT } from './key-messages'
 import { CLUSTER_HINT, connectNodes } from './nodes'
 import { formatDefinitions, formatDuration, formatTable, print, printFindings } from './print'
 
@@ -45,6 +46,11 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
     lines.push(`Locks are missing: the scan of a node stops after ${limits}.`)
   } else if (locks.length === 0) {
     lines.push(pattern === '*' ? 'There are no locks.' : 'No locks match the pattern.')
+
+    const prefixHint = coversAllPrefixes(keyspace, pattern)
+      ? undefined
+      : await findOtherPrefixHint(locateKey(keyspace, pattern))
+    if (prefixHint !== undefined) lines.push(prefixHint)
   }
 
   if (locks.some(({ id }) => id === undefined)) lines.push(NO_NAME_HINT)
@@ -63,6 +69,11 @@ async function run(options: CommonOptions & JsonOption, pattern = '*'): Promise<
 
   print(lines.join('\n'))
   return code
+}
+
+/** Whether the scan would have found matching locks under any key prefix, so that `--prefix` could reveal no more. */
+function coversAllPrefixes({ keyPrefix, sharded }: Keyspace, pattern: string): boolean {
+  return keyPrefix === '' && !sharded && pattern.startsWith('*')
 }
 
 function formatLocks(locks: ScannedLock[], nodeCount: number): string {

@@ -11,7 +11,6 @@ import { computeHeldFor, type LockValue, mayBeLock, parseLockValue, REVOKED_ID }
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
   findClusterHint,
-  findDoubledPrefixHint,
   findOtherPrefixHint,
   formatForeignValue,
   formatHolder,
@@ -28,6 +27,7 @@ import {
   mergePermit,
   readKey,
 } from './keys'
+import { findMistypedKeyHint } from './mistyped-key'
 import { connectNodes } from './nodes'
 import { formatDefinitions, formatDuration, print } from './print'
 import { deleteTicket, formatFreeAt, type Outcome, revoke } from './revoke'
@@ -130,8 +130,8 @@ async function explainFreePermit(
     return { code: 1, text: `Permit 0 is free, and these are taken: ${taken.join(', ')}. Choose one with --permit.` }
   }
 
-  const doubledPrefixHint = await findDoubledPrefixHint(keyspace, name)
-  if (doubledPrefixHint !== undefined) return { code: 1, text: doubledPrefixHint }
+  const mistypedKeyHint = await findMistypedKeyHint(keyspace, name)
+  if (mistypedKeyHint !== undefined) return { code: 1, text: mistypedKeyHint }
 
   const lines = ['The key is free.', await findClusterHint(nodes), await findOtherPrefixHint(target)]
   return { code: 0, text: lines.filter((line) => line !== undefined).join('\n') }

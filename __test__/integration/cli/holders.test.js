@@ -85,7 +85,7 @@ describe('quorlock list, inspect, unlock', () => {
       [...held, ['lock:theirs', 0, 1], ['lock:endless', 0, 1]],
     )
     const { stdout, code } = await quorlock(cluster.urls, 'list', 'nothing:*')
-    assert.deepEqual([stdout, code], ['No locks match the pattern.\n', 0])
+    assert.deepEqual([stdout.split('\n')[0], code], ['No locks match the pattern.', 0])
   })
 
   test('quorlock list and inspect still show a lock with one of three servers down, and exit with 2 with two down', async (t) => {

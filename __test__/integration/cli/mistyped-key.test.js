@@ -1,0 +1,77 @@
+'use strict'
+
+// A key that looks free only because of how it was copied, or because `--prefix` is missing, gets an explanation.
+
+const assert = require('node:assert/strict')
+const { describe, test } = require('node:test')
+const { Cluster, useCluster } = require('../../../testbed/cluster')
+const { waitFor } = require('../../../testbed/wait')
+const { waitUntilOnAllNodes } = require('../../faults/fault')
+const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
+const { quorlock } = require('./command')
+
+const TTL = 60_000
+
+/** What has happened to the key, what the held key ends with, how it is typed, and the cause in the message. */
+const SLIPS = [
+  ['a carriage return', '', (key) => `${key}\r`, /carriage return/],
+  ['a space before it', '', (key) => ` ${key}`, /white space/],
+  ['the quotes of an error', '', (key) => `"${key}"`, /quotes/],
+  ['the quotes and escapes of an error', '\\"', JSON.stringify, /quotes/],
+  ['the permit from list', '', (key) => `${key} (permit 1)`, /--permit 1/],
+  ['the escapes of list', '\r', (key) => key.replace('\r', '\\u000d'), /control characters/],
+  ['several slips', '', (key) => `app:${key} (permit 1)\r`, /carriage return.*--permit 1.*--prefix is prepended/],
+]
+
+describe('a mistyped key', () => {
+  const cluster = useCluster(3)
+  const run = (...words) => quorlock(cluster.urls, ...words, '--prefix', 'app:')
+
+  for (const [slip, suffix, mistype, cause] of SLIPS) {
+    test(`unlock exits with 1 for a held key with ${slip}, and names the cause, as inspect does`, async (t) => {
+      const key = uniqueKey() + suffix
+      const lock = await (await connectAllNodes(t, cluster.urls, { keyPrefix: 'app:' })).acquire(key, TTL)
+
+      const { code, stdout } = await run('unlock', mistype(key), '--yes')
+
+      assert.equal(code, 1)
+      assert.match(stdout, cause)
+      await lock.extend()
+      assert.match((await run('inspect', mistype(key))).stdout.replaceAll('\n', ' '), cause)
+    })
+  }
+
+  test('unlock takes a key literally if a lock has exactly that key', async (t) => {
+    const redlock = await connectAllNodes(t, cluster.urls, { keyPrefix: 'app:' })
+    const key = uniqueKey()
+    const [plain, quoted] = [await redlock.acquire(key, TTL), await redlock.acquire(`"${key}"`, TTL)]
+    await waitUntilOnAllNodes(cluster, `app:"${key}"`)
+
+    assert.equal((await run('unlock', quoted.key, '--yes')).code, 0)
+    await assert.rejects(quoted.extend())
+    await plain.extend()
+  })
+
+  test('unlock calls a key free, without printing it, if it is free however it is read', async () => {
+    for (const typed of ['"S3cret" (permit 1)\r', '""', ' ', '"S3cret\\"']) {
+      const { code, stdout } = await run('unlock', typed, '--yes')
+      assert.deepEqual({ code, stdout }, { code: 0, stdout: 'The key is free.\n' })
+    }
+  })
+})
+
+test('list suggests --prefix if it finds nothing, unless its pattern covers all prefixes', async (t) => {
+  const cluster = await Cluster.start(1)
+  t.after(() => cluster.stop())
+  const list = async (...words) => (await quorlock(cluster.urls, 'list', ...words)).stdout
+  const lock = await (await connectAllNodes(t, cluster.urls, { keyPrefix: 'shop:' })).acquire('lock:a', TTL)
+  await waitFor(async () => (await cluster.servers[0].command('EXISTS', 'shop::quorlock:nodes')) === 1)
+  const hint = 'The keyPrefix "shop:" is also in use. To see its locks, pass --prefix.\n'
+
+  assert.equal(await list('lock:*'), `No locks match the pattern.\n${hint}`)
+  assert.equal(await list('--prefix', 'other:'), `There are no locks.\n${hint}`)
+  assert.equal(await list('job:*', '--prefix', 'shop:'), 'No locks match the pattern.\n')
+
+  await lock.release()
+  assert.equal(await list(), 'There are no locks.\n')
+})
