@@ -2,9 +2,8 @@
 
 import { readServerTime } from '../admin/connection'
 import { locateKey } from '../admin/keyspace'
-import type { Holder } from '../admin/scan'
 import { validateKey } from '../options/keys'
-import { computeHeldFor, parseLockValue, REVOKED_ID } from '../storage/lock-value'
+import { parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
   findClusterHint,
@@ -12,31 +11,21 @@ import {
   formatForeignValue,
   formatHolder,
   formatPatternHint,
-  NO_NAME,
+  formatSharedHolders,
   NO_NAME_HINT,
 } from './key-messages'
 import {
+  type InspectedPermit,
+  inspectPermits,
   isForeign,
+  isSemaphore,
   type KeyState,
-  listTakenPermits,
   looksLikePattern,
-  type MergedPermit,
-  mergePermit,
   readKey,
 } from './keys'
 import { findMistypedKeyHint } from './mistyped-key'
 import { connectNodes } from './nodes'
 import { formatDuration, formatTable, formatTimeOfDay, print, printFindings, type TableRow, wrap } from './print'
-
-/** A taken permit, with what its value says about the holder. `--json` prints these names. */
-type InspectedPermit = MergedPermit & {
-  /** Undefined unless quorlock has written the value. */
-  id: string | undefined
-  heldBy: string | undefined
-  /** For how long the lock has been held, in milliseconds. */
-  heldFor: number | undefined
-  inTransit: true | undefined
-}
 
 export const command: Command<JsonOption> = {
   positionals: [{ name: 'key' }],
@@ -70,8 +59,12 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
   }
 
   for (const permit of permits) {
-    const label = permits.length > 1 ? `permit ${permit.permit}: ` : ''
+    const label = isSemaphore(permits) ? `permit ${permit.permit}: ` : ''
     lines.push(wrap(isForeign(permit) ? formatForeignValue(permit, redisKey, states) : `${label}${formatLock(permit)}`))
+
+    // Several readers get a table below.
+    const { id, sharedBy = [] } = permit
+    if (id !== undefined && id !== REVOKED_ID && !isForeign(permit) && sharedBy.length <= 1) lines.push(`  id ${id}`)
   }
 
   if (wantedBy !== undefined)
@@ -92,17 +85,6 @@ async function run(options: CommonOptions & JsonOption, name: string): Promise<E
   return permits.some(isForeign) ? 1 : 0
 }
 
-function inspectPermits(states: KeyState[], serverTime: number | undefined): InspectedPermit[] {
-  return listTakenPermits(states)
-    .sort((a, b) => a - b)
-    .flatMap((permit) => mergePermit(states, permit, serverTime) ?? [])
-    .map((merged) => {
-      const { id, heldBy, inTransit } = parseLockValue(merged.value) ?? {}
-      const heldFor = computeHeldFor(id, heldBy, serverTime)
-      return { ...merged, id, heldBy, heldFor, inTransit }
-    })
-}
-
 function formatLock({ value, id, heldBy, heldFor, remaining, sharedBy, inTransit }: InspectedPermit): string {
   const timeLeft = formatDuration(remaining)
   if (value === REVOKED_ID)
@@ -113,11 +95,6 @@ function formatLock({ value, id, heldBy, heldFor, remaining, sharedBy, inTransit
   const status = sharedBy === undefined ? 'HELD' : 'SHARED'
   const since = heldFor === undefined ? '' : ` for ${formatDuration(heldFor)}, since ${formatTimeOfDay(-heldFor)}`
   return `${status} by ${formatHolder({ heldBy, sharedBy })}${since}; ${timeLeft} left`
-}
-
-function formatSharedHolders(holders: Holder[]): string {
-  const rows = holders.map((holder) => [holder.heldBy ?? NO_NAME, formatDuration(holder.heldFor), holder.nodeCount])
-  return formatTable(['SHARED BY', 'FOR', 'NODES'], rows)
 }
 
 function toTableRows({ node, error, permits }: KeyState): TableRow[] {

@@ -3,11 +3,12 @@
 
 import { type AdminNode, isInCluster } from '../admin/connection'
 import type { KeyLocation } from '../admin/keyspace'
-import { mayBeLock, parseLockValue } from '../storage/lock-value'
+import type { Holder } from '../admin/scan'
+import { mayBeLock, parseLockValue, REVOKED_ID } from '../storage/lock-value'
 import { getPermitKey, isForeign, type KeyState, type MergedPermit } from './keys'
 import { formatPrefix, readMemberships } from './membership'
 import { CLUSTER_HINT } from './nodes'
-import { formatNames, pluralize } from './print'
+import { formatDuration, formatNames, formatTable, pluralize } from './print'
 
 /** The expiry that we suggest for a lock that has none. It equals the default of `maxTtl`. */
 const SUGGESTED_EXPIRY_MS = 60_000
@@ -26,6 +27,30 @@ export function formatHolder({ heldBy, sharedBy = [] }: HeldLock): string {
   const name = heldBy ?? NO_NAME
   const otherCount = sharedBy.length - 1
   return otherCount > 0 ? `${name} and ${pluralize(otherCount, 'other')}` : name
+}
+
+/** What the tables show as the holder of a lock. */
+export function formatHeldBy(lock: HeldLock & { value: string; inTransit: true | undefined }): string {
+  if (lock.value === REVOKED_ID) return 'force-released'
+  if (lock.inTransit) return 'in transit'
+  if (lock.sharedBy !== undefined) return `shared by ${formatHolder(lock)}`
+  return lock.heldBy ?? NO_NAME
+}
+
+/** The id for `unlock --id`. It is never shortened, because its first digits are a time, which locks can share. */
+export function formatId({ id }: Pick<Holder, 'id'>): string {
+  return id === undefined || id === REVOKED_ID ? '-' : id
+}
+
+/** A table of the holders of a shared lock. */
+export function formatSharedHolders(holders: Holder[]): string {
+  const rows = holders.map((holder) => [
+    holder.heldBy ?? NO_NAME,
+    formatDuration(holder.heldFor),
+    holder.nodeCount,
+    formatId(holder),
+  ])
+  return formatTable(['SHARED BY', 'FOR', 'NODES', 'ID'], rows)
 }
 
 /**

@@ -11,7 +11,7 @@ import {
   toRemainingMs,
 } from '../admin/scan'
 import { loadNative } from '../runtime/load-native'
-import { parseLockValue } from '../storage/lock-value'
+import { computeHeldFor, parseLockValue } from '../storage/lock-value'
 
 /** The reply to `PTTL` for a key that does not exist. */
 const PTTL_NO_KEY = -2
@@ -25,6 +25,16 @@ export interface StoredPermit extends StoredLock {
 
 /** What most nodes store for one permit. */
 export type MergedPermit = MergedLock<StoredPermit>
+
+/** A taken permit, with what its value says about the holder. `--json` prints these names. */
+export type InspectedPermit = MergedPermit & {
+  /** Undefined unless quorlock has written the value. */
+  id: string | undefined
+  heldBy: string | undefined
+  /** For how long the lock has been held, in milliseconds. */
+  heldFor: number | undefined
+  inTransit: true | undefined
+}
 
 /** The state of a key on one node. */
 export interface KeyState {
@@ -62,6 +72,23 @@ export function listTakenPermits(states: KeyState[]): number[] {
 export function mergePermit(states: KeyState[], permit: number, serverTime?: number): MergedPermit | null {
   const copies = states.flatMap(({ permits }) => permits.filter((stored) => stored.permit === permit))
   return mostCommon(copies, serverTime)
+}
+
+/** Returns what most nodes store for each taken permit, in the order of their numbers. */
+export function inspectPermits(states: KeyState[], serverTime: number | undefined): InspectedPermit[] {
+  return listTakenPermits(states)
+    .sort((a, b) => a - b)
+    .flatMap((permit) => mergePermit(states, permit, serverTime) ?? [])
+    .map((merged) => {
+      const { id, heldBy, inTransit } = parseLockValue(merged.value) ?? {}
+      const heldFor = computeHeldFor(id, heldBy, serverTime)
+      return { ...merged, id, heldBy, heldFor, inTransit }
+    })
+}
+
+/** The nodes do not know a key's limit, so a semaphore of which only permit 0 is taken looks like any other lock. */
+export function isSemaphore(permits: readonly MergedPermit[]): boolean {
+  return permits.some(({ permit }) => permit > 0)
 }
 
 /** Reads all permits of a key from each node. */

@@ -3,9 +3,8 @@
 import { type Keyspace, locateKey } from '../admin/keyspace'
 import { findLocks, MAX_PERSISTENT_KEYS, SCAN_TIMEOUT_MS, type ScannedLock } from '../admin/scan'
 import { validateKey } from '../options/keys'
-import { REVOKED_ID } from '../storage/lock-value'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
-import { findOtherPrefixHint, formatHolder, NO_NAME, NO_NAME_HINT } from './key-messages'
+import { findOtherPrefixHint, formatHeldBy, formatId, NO_NAME_HINT } from './key-messages'
 import { CLUSTER_HINT, connectNodes } from './nodes'
 import { formatDefinitions, formatDuration, formatTable, print, printFindings } from './print'
 
@@ -83,13 +82,7 @@ function formatLocks(locks: ScannedLock[], nodeCount: number): string {
     formatDuration(lock.heldFor),
     formatDuration(lock.remaining),
     `${lock.nodeCount} of ${nodeCount}`,
+    formatId(lock),
   ])
-  return formatTable(['KEY', 'HELD BY', 'FOR', 'TIME LEFT', 'NODES'], rows)
-}
-
-function formatHeldBy(lock: ScannedLock): string {
-  if (lock.value === REVOKED_ID) return 'force-released'
-  if (lock.inTransit) return 'in transit'
-  if (lock.sharedBy !== undefined) return `shared by ${formatHolder(lock)}`
-  return lock.heldBy ?? NO_NAME
+  return formatTable(['KEY', 'HELD BY', 'FOR', 'TIME LEFT', 'NODES', 'ID'], rows)
 }

@@ -118,7 +118,7 @@ describe('quorlock list, inspect, unlock', () => {
     const { stdout, code } = await quorlock(urls, 'list', 'lock:*')
     assert.equal(code, 0)
     assert.match(stdout, /^Locks are missing: the scan of a node stops after 10000 locks or 10 min\.$/m)
-    assert.match((await quorlock(urls, 'list', 'lock:12000')).stdout, /^lock:12000 .* 1 of 1$/m)
+    assert.match((await quorlock(urls, 'list', 'lock:12000')).stdout, /^lock:12000 .* 1 of 1 +-$/m)
   })
 
   test("no query shows any part of another program's value", async (t) => {
@@ -274,7 +274,7 @@ describe('quorlock list, inspect, unlock', () => {
     await waitUntilOnAllNodes(cluster, key)
     await cluster.all('PERSIST', key)
     const { stdout: listed } = await quorlock(cluster.urls, 'list', key)
-    assert.match(listed, /never expires +3 of 3\n.* npx quorlock inspect KEY\n$/)
+    assert.match(listed, /never expires +3 of 3 +\w{32}\n.* npx quorlock inspect KEY\n$/)
     const [found] = await redlock.listLocks(key)
     assert.deepEqual([found.id, found.remaining], [lock.id, Infinity])
     const { code, stdout } = await quorlock(cluster.urls, 'unlock', key, '--yes')
@@ -357,12 +357,12 @@ describe('quorlock list, inspect, unlock', () => {
     assert.deepEqual([found.length, found[0].nodeCount, found[0].sharedBy.length], [1, 3, 3])
     assert.equal(found[0].sharedBy[2].id, lock.id)
     const { stdout: listed } = await quorlock(cluster.urls, 'list', `${key}*`)
-    assert.match(listed, new RegExp(`^${key} +shared by ${heldBy} and 2 others .* 3 of 3$`, 'm'))
+    assert.match(listed, new RegExp(`^${key} +shared by ${heldBy} and 2 others .* 3 of 3 +${found[0].id}$`, 'm'))
     const { stdout } = await quorlock(cluster.urls, 'inspect', key)
     assert.match(stdout, new RegExp(`^SHARED by ${heldBy} and 2 others for .*; .* left$`, 'm'))
     const wanted = `^restock@\\S+:${restock.child.pid} is waiting for an exclusive lock\\. New shared locks queue behind it\\.$`
     assert.match(stdout, new RegExp(wanted, 'm'))
-    assert.match(stdout, new RegExp(`^orders@\\S+:${orders.child.pid} .* 3$`, 'm'))
+    assert.match(stdout, new RegExp(`^orders@\\S+:${orders.child.pid} .* 3 +${found[0].sharedBy[1].id}$`, 'm'))
 
     const taken = await quorlock(cluster.urls, 'unlock', key, '--yes')
     assert.match(taken.stdout, new RegExp(`^Shared by ${heldBy} and 2 others .*Force-releasing it:`))

@@ -27,7 +27,7 @@ describe('a key in transit', () => {
       (await quorlock(cluster.urls, 'inspect', key)).stdout,
       /^IN TRANSIT to whoever has its ticket; .* left$/m,
     )
-    assert.match((await quorlock(cluster.urls, 'list', key)).stdout, / in transit .* 3 of 3$/m)
+    assert.match((await quorlock(cluster.urls, 'list', key)).stdout, / in transit .* 3 of 3 +\w{32}$/m)
     assert.equal((await runForJson(cluster.urls, 'inspect', key)).permits[0].inTransit, true)
     assert.equal((await runForJson(cluster.urls, 'list', key)).locks[0].inTransit, true)
   })
