@@ -69,7 +69,7 @@ export function listTakenPermits(states: KeyState[]): number[] {
 }
 
 /** Returns what most nodes store for the permit, or null if it is free on all of them. */
-export function mergePermit(states: KeyState[], permit: number, serverTime?: number): MergedPermit | null {
+function mergePermit(states: KeyState[], permit: number, serverTime?: number): MergedPermit | null {
   const copies = states.flatMap(({ permits }) => permits.filter((stored) => stored.permit === permit))
   return mostCommon(copies, serverTime)
 }

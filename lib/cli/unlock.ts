@@ -4,10 +4,9 @@ import { createInterface } from 'node:readline/promises'
 import { readServerTime } from '../admin/connection'
 import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { escapeControlChars } from '../errors/describe'
-import { validateInteger } from '../errors/validate'
 import { validateKey } from '../options/keys'
-import { loadNative } from '../runtime/load-native'
-import { computeHeldFor, type LockValue, mayBeLock, parseLockValue, REVOKED_ID } from '../storage/lock-value'
+import { mayBeLock, REVOKED_ID } from '../storage/lock-value'
+import { chooseLock, ID_NOT_FOUND, parseSelector, type Selector } from './choose-lock'
 import { type Command, type CommonOptions, type ExitCode, JSON_OPTION, type JsonOption } from './command'
 import {
   findClusterHint,
@@ -19,74 +18,81 @@ import {
 } from './key-messages'
 import {
   getPermitKey,
+  type InspectedPermit,
+  inspectPermits,
   isForeign,
+  isSemaphore,
   type KeyState,
   listTakenPermits,
   looksLikePattern,
-  type MergedPermit,
-  mergePermit,
   readKey,
 } from './keys'
 import { findMistypedKeyHint } from './mistyped-key'
 import { connectNodes } from './nodes'
 import { formatDefinitions, formatDuration, print } from './print'
-import { deleteTicket, formatFreeAt, type Outcome, revoke } from './revoke'
+import { deleteTicket, formatFreeAt, type Outcome, revoke, revokeReader } from './revoke'
 
 interface UnlockOptions extends JsonOption {
+  id?: string
   permit?: string
   yes?: boolean
 }
 
 /** The lock that the operator wants to revoke. */
-interface Target extends KeyLocation {
+interface Target extends KeyLocation, Selector {
   /** The key as it was given on the command line. */
   name: string
   /** The key with its prefix, as `list` shows it. */
   key: string
-  permit: number
 }
 
 export const command: Command<UnlockOptions> = {
   positionals: [{ name: 'key' }],
   options: {
+    id: {
+      type: 'string',
+      placeholder: 'ID',
+      description: 'release only the lock with this id, which list and inspect show',
+    },
     permit: {
       type: 'string',
       placeholder: 'N',
-      description: 'the permit to release, if the key is a semaphore. Default: 0',
+      description: 'the permit to release. A semaphore needs this or --id',
     },
     yes: { type: 'boolean', short: 'y', description: 'skip the confirmation prompt' },
     json: JSON_OPTION,
   },
   exitCodes: {
-    0: 'the lock was force-released, or the key is free',
-    1: 'nothing was changed: not confirmed, not a lock, wrong key or permit, or the holder has changed',
+    0: 'the lock was force-released, or the key is free and there is no --id',
+    1: 'nothing was changed: not confirmed, not a lock, wrong key, id or permit, or another holder',
     2: 'fewer than a majority of the nodes could be changed',
   },
   run,
 }
 
 async function run(options: CommonOptions & UnlockOptions, name: string): Promise<ExitCode> {
-  const permit = validateInteger('--permit', Number(options.permit ?? 0), 0, loadNative().MAX_PERMITS - 1, { unit: '' })
+  const selector = parseSelector(options)
   validateKey(name)
   const keyspace = await connectNodes(options)
   const key = keyspace.keyPrefix + name
-  const target = { ...locateKey(keyspace, name), name, key, permit }
+  const target = { ...locateKey(keyspace, name), ...selector, name, key }
 
   const states = await readKey(target.nodes, target.redisKey)
   const foundKey = listTakenPermits(states).length > 0 ? key : undefined
 
-  const { code, text, ...details } = await unlock(keyspace, states, target, options)
+  const { code, text, permit = selector.permit, ...details } = await unlock(keyspace, states, target, options)
   print(options.json ? JSON.stringify({ code, key: foundKey, permit, ...details, text }) : text)
   return code
 }
 
+/** The result has the `permit` of the lock that was chosen, if there is one. */
 async function unlock(
   keyspace: Keyspace,
   states: KeyState[],
   target: Target,
-  options: CommonOptions & UnlockOptions,
-): Promise<Outcome> {
-  const { nodes, redisKey, name, key, permit } = target
+  options: UnlockOptions,
+): Promise<Outcome & { permit?: number }> {
+  const { nodes } = target
 
   const failures = states.flatMap(({ node, error }): [string, string][] => (error === undefined ? [] : [[node, error]]))
   const replyCount = nodes.length - failures.length
@@ -96,75 +102,85 @@ async function unlock(
     return { code: 2, text: lines.filter((line) => line !== undefined).join('\n') }
   }
 
-  const held = mergePermit(states, permit)
-  if (held === null) return explainFreePermit(keyspace, states, target, options)
-  if (isForeign(held)) return { code: 1, text: formatForeignValue(held, redisKey, states) }
-  if (held.value === REVOKED_ID)
-    return { code: 0, text: `The lock has already been force-released; ${formatFreeAt(held.remaining)}.` }
+  const taken = inspectPermits(states, await readServerTime(nodes))
+  if (taken.length === 0) return explainFreeKey(keyspace, target)
 
-  if (!mayBeLock(held.value)) {
-    const remaining = formatDuration(held.remaining)
-    const text = `${key} does not hold a quorlock lock, so nothing was changed. It expires in ${remaining}.`
-    return { code: 1, text }
-  }
+  const choice = chooseLock(taken, target)
+  if ('refusal' in choice) return { code: 1, text: choice.refusal }
 
-  const lockValue = parseLockValue(held.value)
-  if (!options.json) print(formatConsequences(held, lockValue, await readServerTime(nodes)))
-  if (!options.yes && !(await confirm(name))) return { code: 1, text: 'Nothing was changed.' }
+  const { lock } = choice
+  const { permit } = lock
+  const obstacle = explainIrrevocable(lock, states, target)
+  if (obstacle !== undefined) return { ...obstacle, permit }
 
-  const permitKey = getPermitKey(redisKey, permit)
-  return lockValue?.inTransit ? deleteTicket(nodes, permitKey, held.value) : revoke(nodes, permitKey, held.value)
+  const label = isSemaphore(taken) ? `Permit ${permit}: ` : ''
+  if (!options.json) print(label + formatConsequences(lock))
+  if (!options.yes && !(await confirm(target.name))) return { code: 1, text: 'Nothing was changed.', permit }
+
+  return { ...(await forceRelease(lock, target)), permit }
 }
 
-/** There is nothing to revoke. Checks whether the operator may have meant another permit, key or prefix. */
-async function explainFreePermit(
-  keyspace: Keyspace,
-  states: KeyState[],
-  target: Target,
-  options: CommonOptions & UnlockOptions,
-): Promise<Outcome> {
-  const { nodes, name } = target
-  const taken = listTakenPermits(states)
-  if (taken.length === 0 && looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock') }
-  if (taken.length > 0 && options.permit === undefined) {
-    return { code: 1, text: `Permit 0 is free, and these are taken: ${taken.join(', ')}. Choose one with --permit.` }
-  }
+/** There is nothing to revoke. Checks whether the operator may have meant another key or prefix. */
+async function explainFreeKey(keyspace: Keyspace, target: Target): Promise<Outcome> {
+  const { nodes, name, id } = target
 
   const mistypedKeyHint = await findMistypedKeyHint(keyspace, name)
   if (mistypedKeyHint !== undefined) return { code: 1, text: mistypedKeyHint }
+  if (looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock') }
 
   const lines = ['The key is free.', await findClusterHint(nodes), await findOtherPrefixHint(target)]
-  return { code: 0, text: lines.filter((line) => line !== undefined).join('\n') }
+  const text = lines.filter((line) => line !== undefined).join('\n')
+
+  // The lock with that id may have ended, but it may just as well be held under another key or prefix.
+  return id === undefined ? { code: 0, text } : { code: 1, text: `${ID_NOT_FOUND}\n${text}` }
 }
 
-function formatConsequences(held: MergedPermit, lockValue: LockValue | null, serverTime: number | undefined): string {
-  if (lockValue === null) {
+/** Returns how the command ends if the permit holds something that cannot be revoked. */
+function explainIrrevocable(held: InspectedPermit, states: KeyState[], { redisKey, key }: Target): Outcome | undefined {
+  if (isForeign(held)) return { code: 1, text: formatForeignValue(held, redisKey, states) }
+  if (held.value === REVOKED_ID)
+    return { code: 0, text: `The lock has already been force-released; ${formatFreeAt(held.remaining)}.` }
+  if (mayBeLock(held.value)) return undefined
+
+  const remaining = formatDuration(held.remaining)
+  return { code: 1, text: `${key} does not hold a quorlock lock, so nothing was changed. It expires in ${remaining}.` }
+}
+
+function forceRelease(lock: InspectedPermit, { nodes, redisKey, id }: Target): Promise<Outcome> {
+  const permitKey = getPermitKey(redisKey, lock.permit)
+  if (lock.inTransit) return deleteTicket(nodes, permitKey, lock.value)
+  if (lock.shared && id !== undefined) return revokeReader(nodes, permitKey, lock.value)
+  return revoke(nodes, permitKey, lock.value)
+}
+
+function formatConsequences(lock: InspectedPermit): string {
+  const { id, shared, inTransit } = lock
+  const remaining = formatDuration(lock.remaining)
+
+  if (id === undefined) {
     return [
       `Held by another program. ${NO_NAME_HINT}`,
       'Force-releasing it:',
       '  1  overwrites its value for good',
-      `  2  nobody else can acquire it until it expires, in ${formatDuration(held.remaining)}`,
+      `  2  nobody else can acquire it until it expires, in ${remaining}`,
     ].join('\n')
   }
 
-  const { id, heldBy, shared, inTransit } = lockValue
   if (inTransit) {
     return [
-      `In transit, with ${formatDuration(held.remaining)} left. Deleting its ticket:`,
+      `In transit, with ${remaining} left. Deleting its ticket:`,
       '  1  a call that brings the ticket fails with a LockLostError',
       '  2  anybody else can acquire the key at once',
     ].join('\n')
   }
 
-  const holder = formatHolder({ heldBy, sharedBy: held.sharedBy })
-  const heldForMs = computeHeldFor(id, heldBy, serverTime)
-  const heldFor = heldForMs === undefined ? '' : ` for ${formatDuration(heldForMs)}`
+  const heldFor = lock.heldFor === undefined ? '' : ` for ${formatDuration(lock.heldFor)}`
   const abort = shared ? 'the signals of all holders abort' : "the holder's signal aborts"
 
   return [
-    `${shared ? 'Shared' : 'Held'} by ${holder}${heldFor}. Force-releasing it:`,
+    `${shared ? 'Shared' : 'Held'} by ${formatHolder(lock)}${heldFor}. Force-releasing it:`,
     `  1  ${abort} at the next renewal, or when the lock expires`,
-    `  2  nobody else can acquire it until it expires, in ${formatDuration(held.remaining)} or a little later`,
+    `  2  nobody else can acquire it until it expires, in ${remaining} or a little later`,
     'Code that ignores lock.signal keeps running.',
   ].join('\n')
 }

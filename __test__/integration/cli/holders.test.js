@@ -309,7 +309,7 @@ describe('quorlock list, inspect, unlock', () => {
     await waitUntilFree(cluster, key)
     const free = await quorlock(cluster.urls, 'unlock', key, '--yes')
     assert.equal(free.code, 1)
-    assert.match(free.stdout, /Permit 0 is free, and these are taken: 1, 2/)
+    assert.match(free.stdout, /^This key is a semaphore.*\nPERMIT .*\n1 .*\n2 .*\n$/)
     assert.match((await quorlock(cluster.urls, 'inspect', key)).stdout, /HELD by/)
     assert.equal((await quorlock(cluster.urls, 'unlock', key, '--permit', '1', '--yes')).code, 0)
     await waitFor(() => !second.isHeld)
