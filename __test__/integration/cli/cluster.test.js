@@ -50,7 +50,7 @@ test('the command line and listLocks() on a sharded cluster', async (t) => {
       nodes.map(({ node }) => node),
       primaries.map(getAddress),
     )
-    assert.match((await run('list', 'order:7')).stdout, /^KEY .*\nshop:order:7 .* 1 of 1\n$/)
+    assert.match((await run('list', 'order:7')).stdout, /^KEY .*\nshop:order:7 .* 1 of 1 +\w{32}\n$/)
   })
 
   await t.test('inspect and unlock find a lock on each shard under the key that the user gave', async () => {
