@@ -36,7 +36,8 @@ test('the output shown on the troubleshooting page matches what the commands rea
   const worker = startProcess(t, 'worker', { nodes: urls }, 'pod-7f9c')
   await worker.do('forget', key, 10_000)
   await waitUntilOnAllServers(cluster, key)
-  await show('unlock', urls, 'unlock', key, '--yes')
+  const [id] = await cluster.getLockIds(key)
+  await show('unlock', urls, 'unlock', key, '--id', id, '--yes')
 
   await sleep(3000) // Servers that start within two seconds of each other count as a cold start.
   ill.servers[1].pause()
