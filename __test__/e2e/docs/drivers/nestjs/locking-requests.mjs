@@ -4,15 +4,16 @@ import { once } from 'node:events'
 import { get } from 'node:http'
 import { createRequire } from 'node:module'
 import { mock } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 
-const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
+const { waitFor, withTimeout } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 async function serve(module, { startApp, require }) {
   const app = await startApp(module, { listen: true })
   const redlock = app.get(require('quorlock/nestjs').RedlockService)
   await redlock.connect()
   const url = await app.getUrl()
-  return { app, redlock, request: (path, method = 'POST') => fetch(`${url}/${path}`, { method }) }
+  return { app, redlock, request: (path, method = 'POST', signal) => fetch(`${url}/${path}`, { method, signal }) }
 }
 
 /** Asserts that a request waits while its key is held, and releases the key afterwards. Resolves with its body. */
@@ -24,6 +25,93 @@ async function readAfterWait(redlock, key, send) {
   const body = await (await response).text()
   await waitFor(() => redlock.stats().held === 0)
   return body
+}
+
+/** What a client of the chat receives: a whole answer, and one that is cut off after its first word. */
+const WHOLE_ANSWER = 'data: "Hello"\n\ndata: "world"\n\n'
+const FAILED_ANSWER = 'data: "Hello"\n\nevent: error\ndata: "Failed"\n\n'
+
+async function checkChat({ ChatController, model }, tools) {
+  const { app, redlock, request } = await serve({ controllers: [ChatController] }, tools)
+  const ask = (signal) => request('chats/07', 'POST', signal)
+  const readAnswer = (response) => withTimeout(20_000, response.text(), 'the end of the answer')
+  const generate = mock.method(model, 'generate').mock
+  const logged = mock.method(app.get(ChatController).logger, 'error', () => {}).mock
+
+  // A busy chat gets a 409.
+  const busy = await redlock.withLock('lock:chat:7', 60_000, () => ask())
+  assert.equal(busy.status, 409)
+  assert.equal((await busy.json()).code, 'ERR_LOCK_CONTENDED')
+
+  // From here on, the test decides when the timeout fires, and a slow machine cannot use up the sample's `wait`.
+  let timeout
+  mock.method(AbortSignal, 'timeout', (ms) => {
+    timeout = { ms, controller: new AbortController() }
+    return timeout.controller.signal
+  })
+  let call
+  const withLock = redlock.withLock.bind(redlock)
+  mock.method(redlock, 'withLock', (key, ttl, produce, options) => {
+    const recordAndProduce = (lock) => {
+      call = { lock, options }
+      return produce(lock)
+    }
+    return withLock(key, ttl, recordAndProduce, { ...options, wait: 60_000 })
+  })
+
+  /** Starts an answer whose model says one word, awaits `pause(signal)`, and then says another. */
+  async function startAnswer(pause, clientSignal) {
+    generate.mockImplementationOnce(async function* (signal) {
+      yield 'Hello'
+      await pause(signal)
+      yield 'world'
+    })
+    return ask(clientSignal)
+  }
+
+  // The answer stops with its lock, even if the model goes on.
+  const nextWord = Promise.withResolvers()
+  const overtaken = await startAnswer(() => nextWord.promise)
+  await call.lock.release()
+  nextWord.resolve()
+  assert.equal(await readAnswer(overtaken), FAILED_ANSWER, 'nothing is sent without the lock')
+
+  // A silent model is stopped by the end of the lock, and by the timeout.
+  for (const stop of [() => call.lock.release(), () => timeout.controller.abort()]) {
+    const silent = await startAnswer((signal) => sleep(600_000, undefined, { signal }))
+    await stop()
+    assert.equal(await readAnswer(silent), FAILED_ANSWER)
+    await waitFor(() => redlock.stats().held === 0)
+  }
+  assert.equal(logged.callCount(), 3, 'each failure is logged')
+
+  const { wait, maxHold } = call.options
+  assert.ok(wait > 0 && wait <= 2000, 'a busy chat is refused after a short wait')
+  assert.ok(maxHold > timeout.ms && maxHold < Infinity, 'a model that ignores its signal does not keep the chat')
+
+  // A client leaves while it waits, and retries. Only the retry reaches the model.
+  generate.resetCalls()
+  const holder = await redlock.acquire('lock:chat:7', 60_000)
+  const waiter = new AbortController()
+  ask(waiter.signal).catch(() => {})
+  await waitFor(() => redlock.stats().waiting === 1)
+  waiter.abort()
+  await waitFor(() => redlock.stats().waiting === 0)
+  await holder.release()
+  assert.equal(await readAnswer(await ask()), WHOLE_ANSWER)
+  assert.equal(generate.callCount(), 1)
+
+  // A client leaves while the model is silent, and retries. The retry waits until the model has cleaned up.
+  const reader = new AbortController()
+  const cleanUp = Promise.withResolvers()
+  await startAnswer((signal) => once(signal, 'abort').then(() => cleanUp.promise), reader.signal)
+  reader.abort()
+  await waitFor(() => generate.calls.at(-1).arguments[0].aborted)
+  const retry = ask()
+  await waitFor(() => redlock.stats().waiting === 1)
+  cleanUp.resolve()
+  assert.equal(await readAnswer(await retry), WHOLE_ANSWER)
+  assert.equal(logged.callCount(), 3, 'a client that leaves is no failure')
 }
 
 export default {
@@ -133,11 +221,7 @@ export default {
     assert.equal((await request('unknown')).status, 404, 'the subclass leaves other errors alone')
   },
 
-  'chat.controller.ts': async ({ ChatController }, tools) => {
-    const { redlock, request } = await serve({ controllers: [ChatController] }, tools)
-    const events = await readAfterWait(redlock, 'lock:chat:7', () => request('chats/07', 'GET'))
-    assert.match(events, /data: Hello\n.*data: world\n/s)
-  },
+  'chat.controller.ts': checkChat,
 
   'export.controller.ts': async ({ ExportController }, tools) => {
     const { app, redlock, request } = await serve({ controllers: [ExportController] }, tools)
