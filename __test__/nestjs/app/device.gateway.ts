@@ -59,6 +59,7 @@ export class DeviceGateway {
       const key = `lock:device:${socket.data.deviceId}`
       const lock = await this.redlock.acquire(key, 5000, {
         renew: true,
+        maxHold: Infinity,
         signal: left.signal,
       })
       lock.signal.throwIfAborted()
