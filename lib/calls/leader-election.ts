@@ -28,7 +28,7 @@ import { runWithLock } from './with-lock'
 /** The delay before the next campaign, after a call has failed in spite of its infinite wait. */
 const RETRY_DELAY_MS = 1000
 
-/** The options of a term. Every source honours `maxHold`, even one that does not offer it to users. */
+/** The options of a term. */
 const TERM_OPTIONS = ['wait', 'maxHold', 'signal'] as const
 
 /** How far a chain of `cause`s is followed, since it may be cyclic. */
