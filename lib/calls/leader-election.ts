@@ -160,13 +160,17 @@ async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSig
   const lease = LockHandle.getLease(lock)
   lease.owner = 'a leader election'
 
+  // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal. Once the campaign
+  // has been stopped, that wait is over, and a function that hangs must not keep the process from ending.
+  const cancelKeepAlive = clock.after(MAX_MS, () => {})
+
   const subscription = { signal: null }
-  const interrupt = () => lease.interrupt(getAbortReason(stop))
+  const interrupt = () => {
+    cancelKeepAlive()
+    lease.interrupt(getAbortReason(stop))
+  }
   listenForAbort(stop, subscription, interrupt)
   if (stop.aborted) interrupt()
-
-  // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
-  const cancelKeepAlive = clock.after(MAX_MS, () => {})
 
   try {
     await fn(lock)
