@@ -157,7 +157,10 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       const key = uniqueKey()
       const releases = []
 
-      assert.equal(await locks.withLock(key, TTL, () => 'done', { deferRelease: (fn) => releases.push(fn) }), 'done')
+      assert.equal(
+        await locks.withLock(key, TTL, () => 'done', { maxHold: Infinity, deferRelease: (fn) => releases.push(fn) }),
+        'done',
+      )
       assert.equal(await locks.tryAcquire(key, TTL), null)
 
       releases[0]()
@@ -169,7 +172,10 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       const key = uniqueKey()
       const warnings = captureWarnings(t, 'DEFER_RELEASE')
 
-      await locks.withLock(key, TTL, () => {}, { deferRelease: () => Promise.reject(new Error('no transaction')) })
+      await locks.withLock(key, TTL, () => {}, {
+        maxHold: Infinity,
+        deferRelease: () => Promise.reject(new Error('no transaction')),
+      })
 
       await locks.acquire(key, TTL, { wait: TTL / 2 })
       await waitFor(() => warnings.length === 1)

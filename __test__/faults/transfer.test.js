@@ -68,7 +68,10 @@ describe('a lock in transit', { concurrency: 3 }, () => {
       await assert.rejects(lock.transfer(EXPIRES_IN), { name: 'LockLostError', reason: 'gone' })
       assert.equal(lock.signal.aborted, true)
     }
-    for (const options of [{}, { deferRelease: (release, result) => result.finally(release).catch(() => {}) }]) {
+    for (const options of [
+      {},
+      { maxHold: Infinity, deferRelease: (release, result) => result.finally(release).catch(() => {}) },
+    ]) {
       const call = redlock.withLock(uniqueKey(), 60_000, send, { ...options, throwIfLost: true })
       await assert.rejects(call, { name: 'LockLostError', reason: 'gone' })
     }

@@ -37,6 +37,7 @@ const OPTIONS = {
   holdForTtl: { holdForTtl: true },
   'throwIfLost and deferRelease': {
     throwIfLost: true,
+    maxHold: Infinity,
     deferRelease: (release, result) => result.then(release, release),
   },
 }

@@ -170,7 +170,7 @@ test('a listener of the signal that releases the lock does not cut holdForTtl sh
 })
 
 test('with deferRelease and throwIfLost, a callback that releases its own lock has not lost it', async (t) => {
-  const options = { deferRelease: () => {}, throwIfLost: true }
+  const options = { maxHold: Infinity, deferRelease: () => {}, throwIfLost: true }
   const call = createRedlock(t, 'memory').withLock(uniqueKey(), 60_000, (lock) => lock.release(), options)
   assert.equal(await call, 'released')
 })

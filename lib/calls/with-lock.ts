@@ -3,18 +3,24 @@
 //
 // This file is on the hot path, so the common case avoids closures and additional async functions.
 
+import { invalidArgRedacted } from '../errors/arguments'
 import { isContention } from '../errors/classes'
 import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/messages'
 import { validateCallback } from '../errors/validate'
 import type { Lease } from '../lock/lease'
 import { type LockCallback, Refusal } from '../lock/source'
-import { DEFAULT_HOLD_OPTIONS, type LockRequest, parseRequest } from '../options/request'
+import { DEFAULT_HOLD_OPTIONS, type LockRequest, lacksMaxHold, parseRequest } from '../options/request'
 import { getTryPeriodMs, withWait } from '../options/retry'
 import { getAbortReason } from '../runtime/abort-listeners'
 import { loadNative } from '../runtime/load-native'
 import type { LockKey, WithLockOptions } from '../types'
 import { type CallContext, reportFailure, startTrace, tryLock } from './context'
 import { withDeferredRelease } from './defer-release'
+
+/** We cannot see the end of such a lock, and hooks do fail to fire, for example when a client leaves or a connection breaks. */
+const DEFERRED_MAX_HOLD =
+  'be set beside deferRelease, on the call or the instance, because the lock would be renewed for ever if `release` were ' +
+  'never called. Choose a time that covers your work, like maxHold: 30_000, or Infinity'
 
 /** Only `tryWithLock` can resolve with undefined in place of the callback's result. */
 export function withLock<T>(
@@ -31,6 +37,8 @@ export function withLock<T>(
 
     const { deferRelease, throwIfLost } = request.holdOptions
     if (deferRelease === undefined) return runWithLock(context, request, fn)
+
+    if (lacksMaxHold(request, context.settings)) throw invalidArgRedacted('maxHold', DEFERRED_MAX_HOLD)
 
     // The caller has its result before the lock ends, so `withDeferredRelease` applies `throwIfLost` itself.
     const holding = { ...request, holdOptions: { ...request.holdOptions, throwIfLost: false } }

@@ -154,6 +154,14 @@ function needsVerdict(method: LockMethod, ownRetry: RetryPolicy | null, settings
   return retry?.retries?.count !== 0
 }
 
+/** Whether the lock is renewed for ever, although the user has not said so with a `maxHold`. */
+export function lacksMaxHold(
+  { renew, holdOptions }: LockRequest,
+  { hasOwnMaxHold }: Pick<Settings, 'hasOwnMaxHold'>,
+): boolean {
+  return renew && holdOptions.maxHold === undefined && !hasOwnMaxHold
+}
+
 /** Whether the lock lasts as long as a callback runs, as opposed to being returned to the caller. */
 function hasCallback(method: LockMethod): boolean {
   return method === 'withLock' || method === 'tryWithLock'

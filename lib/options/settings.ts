@@ -52,6 +52,8 @@ export interface Settings {
   readonly defaultTtl: number
   /** Whether the user has chosen `defaultTtl`. */
   readonly hasOwnDefaultTtl: boolean
+  /** Whether the user has chosen `maxHold`, even if that is `Infinity`. */
+  readonly hasOwnMaxHold: boolean
   /** The options that each call of the instance takes. */
   readonly optionNames: OptionNames
 }
@@ -122,6 +124,7 @@ export function parseOptions(input: unknown): Settings {
     maxTtl,
     defaultTtl,
     hasOwnDefaultTtl: options.defaultTtl !== undefined,
+    hasOwnMaxHold: options.maxHold !== undefined,
     optionNames: REDLOCK_OPTION_NAMES,
   })
 }

@@ -377,8 +377,9 @@ export interface WithLockOptions extends AcquireOptions {
    * not an error for the callback to return a generator or an Observable. If your function returns an Observable too,
    * the caller receives it in place of the callback's Observable.
    *
-   * The caller gets its result without waiting for `release`, but `close()` does wait for it. If `release` is never
-   * called, the lock lasts until the process ends, so set a `maxHold` too.
+   * The caller gets its result without waiting for `release`, but `close()` does wait for it. In case `release` is
+   * never called, a renewed lock needs a `maxHold` on the call or the instance, which may be `Infinity`. Without one, the
+   * call rejects with a `TypeError`.
    *
    * @example
    * ```ts

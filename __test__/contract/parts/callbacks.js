@@ -90,7 +90,7 @@ module.exports = (backend) => {
     const deferRelease = () => {
       throw failure
     }
-    const call = redlock.tryWithLock(uniqueKey(), 5000, assert.fail, { deferRelease })
+    const call = redlock.tryWithLock(uniqueKey(), 5000, assert.fail, { maxHold: Infinity, deferRelease })
     await assert.rejects(call, (error) => error === failure)
     assert.equal(redlock.stats().held, 0)
   })

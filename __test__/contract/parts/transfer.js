@@ -124,7 +124,7 @@ module.exports = (backend) => {
     const redlock = await connect(t)
     const losses = recordMessages(t, 'quorlock:lost', redlock)
 
-    for (const options of [{}, { deferRelease: (release, result) => result.then(release) }]) {
+    for (const options of [{}, { maxHold: Infinity, deferRelease: (release, result) => result.then(release) }]) {
       const key = uniqueKey()
       const send = async (lock) => {
         const transferring = lock.transfer(EXPIRES_IN)

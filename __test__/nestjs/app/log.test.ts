@@ -68,7 +68,7 @@ test('with logging off, a process warning reports a lock that is lost after its 
   // The warning appears only once for each copy of the package.
   const quorlock = anotherCopy<typeof import('quorlock/nestjs')>('quorlock/nestjs')
   class Orders {
-    @quorlock.WithLock('lock:order', { throwIfLost: true, deferRelease: () => {} })
+    @quorlock.WithLock('lock:order', { throwIfLost: true, maxHold: Infinity, deferRelease: () => {} })
     async place() {}
   }
 

@@ -34,6 +34,7 @@ class Exports {
   @Get('file')
   @WithLock('lock:file', {
     ttl: 5000,
+    maxHold: Infinity,
     deferRelease: async (release, file: Promise<StreamableFile>) => finished((await file).getStream(), release),
   })
   async file() {
@@ -43,6 +44,7 @@ class Exports {
   @Sse('prices')
   @WithLock('lock:prices', {
     ttl: 5000,
+    maxHold: Infinity,
     deferRelease: async (release, prices: Promise<Observable<unknown>>) => (await prices).pipe(finalize(release)),
   })
   async prices() {
@@ -52,6 +54,7 @@ class Exports {
   @Get('response')
   @WithLock('lock:response', {
     ttl: 5000,
+    maxHold: Infinity,
     deferRelease: async (release, response: Promise<ServerResponse>) => finished(await response, release),
   })
   async response(@Res() given: ServerResponse | { raw: ServerResponse; hijack(): void }) {
@@ -88,7 +91,11 @@ class Market {
   @Sse('prices')
   prices(@RequestSignal() end: AbortSignal) {
     const deferRelease = (release: () => void) => end.addEventListener('abort', release)
-    return this.redlock.withLock('lock:prices', 5000, () => this.market.prices(), { signal: end, deferRelease })
+    return this.redlock.withLock('lock:prices', 5000, () => this.market.prices(), {
+      signal: end,
+      maxHold: Infinity,
+      deferRelease,
+    })
   }
 
   producers = { running: 0, maxRunning: 0, started: 0 }
@@ -113,7 +120,11 @@ class Market {
   @Get('file')
   file(@RequestSignal() end: AbortSignal) {
     const deferRelease = (release: () => void) => end.addEventListener('abort', release)
-    return this.redlock.withLock('lock:file', 5000, () => new StreamableFile(rows), { signal: end, deferRelease })
+    return this.redlock.withLock('lock:file', 5000, () => new StreamableFile(rows), {
+      signal: end,
+      maxHold: Infinity,
+      deferRelease,
+    })
   }
 }
 Inject(RedlockService)(Market, undefined, 0)
@@ -266,6 +277,7 @@ for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
 export const wrong = (redlock: RedlockService, rows: Readable) =>
   redlock.withLock('key', 5000, () => rows, {
     // @ts-expect-error without await
+    maxHold: Infinity,
     deferRelease: (release, result) => finished(result, release),
   })
 

@@ -86,7 +86,7 @@ describe('within a transaction', () => {
       constructor(readonly redlock: RedlockService) {}
 
       @Transactional()
-      @WithLock(LOCK, { ttl: 5000, deferRelease })
+      @WithLock(LOCK, { ttl: 5000, maxHold: Infinity, deferRelease })
       async above() {
         await sell(db)
       }
@@ -97,7 +97,7 @@ describe('within a transaction', () => {
         await sell(db)
       }
 
-      @WithLock(LOCK, { ttl: 5000, deferRelease })
+      @WithLock(LOCK, { ttl: 5000, maxHold: Infinity, deferRelease })
       async locked() {
         await sell(db)
       }
@@ -107,7 +107,9 @@ describe('within a transaction', () => {
       }
 
       async call() {
-        await runInTransaction(() => this.redlock.withLock(LOCK, 5000, () => sell(db), { deferRelease }))
+        await runInTransaction(() =>
+          this.redlock.withLock(LOCK, 5000, () => sell(db), { maxHold: Infinity, deferRelease }),
+        )
       }
 
       @Transactional()
@@ -148,7 +150,7 @@ describe('within a transaction', () => {
       runInTransaction(
         async () => {
           await first()
-          await shop.redlock.withLock(LOCK, 5000, sellBook, { deferRelease })
+          await shop.redlock.withLock(LOCK, 5000, sellBook, { maxHold: Infinity, deferRelease })
         },
         { isolationLevel: IsolationLevel.REPEATABLE_READ },
       )
@@ -176,7 +178,7 @@ describe('within a transaction', () => {
     test('locking the same key twice in one transaction fails with an error that says so', async (t) => {
       const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory() })], providers: [Shop] })
       const shop = app.get(Shop)
-      const again = () => shop.redlock.withLock(LOCK, 5000, () => {}, { deferRelease, wait: 10 })
+      const again = () => shop.redlock.withLock(LOCK, 5000, () => {}, { maxHold: Infinity, deferRelease, wait: 10 })
       await assert.rejects(
         runInTransaction(() => shop.locked().then(again)),
         { code: 'ERR_LOCK_CONTENDED', message: /this process/ },
@@ -223,18 +225,18 @@ describe('within a transaction', () => {
       constructor(readonly host: TransactionHost<TransactionalAdapterTypeOrm>) {}
 
       @TransactionalByCls()
-      @WithLock(LOCK, { ttl: 5000, deferRelease })
+      @WithLock(LOCK, { ttl: 5000, maxHold: Infinity, deferRelease })
       async above() {
         await sell(this.host.tx)
       }
 
-      @WithLock(LOCK, { ttl: 5000, deferRelease })
+      @WithLock(LOCK, { ttl: 5000, maxHold: Infinity, deferRelease })
       @TransactionalByCls()
       async below() {
         await sell(this.host.tx)
       }
 
-      @WithLock(LOCK, { ttl: 5000, deferRelease })
+      @WithLock(LOCK, { ttl: 5000, maxHold: Infinity, deferRelease })
       async locked() {
         await sell(this.host.tx)
       }

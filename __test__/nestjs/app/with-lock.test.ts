@@ -369,7 +369,7 @@ test('a locked method must not return a function, unless it is in an object or t
       return result
     }
 
-    @WithLock('lock:deferring', { deferRelease: (release) => release() })
+    @WithLock('lock:deferring', { maxHold: Infinity, deferRelease: (release) => release() })
     async deferring() {
       return handler
     }

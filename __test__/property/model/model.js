@@ -109,6 +109,7 @@ class Model {
       holdForTtl: !call.shared && pick([false, false, true]),
       deferRelease: pick([undefined, undefined, (release) => Object.assign(call, { free: release })]),
     }
+    if (own.deferRelease) own.maxHold = options.maxHold ?? Infinity
     const work = (lock) => {
       this.#granted(call, lock)
       return new Promise((resolve, reject) => Object.assign(call, { resolve, reject }))

@@ -9,11 +9,26 @@ const { open, outcome } = require('./helpers')
 
 const never = () => {}
 
+test('a renewed lock with `deferRelease` needs a `maxHold`, on the call or on the instance', async (t) => {
+  const redlock = open(t)
+  for (const method of ['withLock', 'tryWithLock']) {
+    await assert.rejects(redlock[method]('key', 1000, assert.fail, { deferRelease: never }), {
+      code: 'ERR_INVALID_ARG_VALUE',
+      message: /^maxHold must be set beside deferRelease.* for ever/,
+    })
+  }
+  assert.equal(await redlock.isLocked('key'), false)
+
+  assert.equal(await redlock.withLock('a', 1000, () => 1, { deferRelease: never, maxHold: Infinity }), 1)
+  assert.equal(await redlock.withLock('b', 1000, () => 2, { deferRelease: never, renew: false }), 2)
+  assert.equal(await open(t, { maxHold: Infinity }).withLock('c', 1000, () => 3, { deferRelease: never }), 3)
+})
+
 test('if `deferRelease` releases early, the lock is still held until the callback has ended', async (t) => {
   const redlock = open(t)
   let finish
   const work = () => new Promise((resolve) => (finish = resolve))
-  const call = redlock.withLock('key', 1000, work, { deferRelease: (release) => release() })
+  const call = redlock.withLock('key', 1000, work, { maxHold: Infinity, deferRelease: (release) => release() })
 
   await redlock.advance(2500)
   assert.equal(await redlock.isLocked('key'), true)
@@ -25,7 +40,10 @@ test('if `deferRelease` releases early, the lock is still held until the callbac
 })
 
 test('if `deferRelease` releases early, the caller can still check the signal that the callback returns', async (t) => {
-  const signal = await open(t).withLock('key', 1000, (lock) => lock.signal, { deferRelease: (release) => release() })
+  const signal = await open(t).withLock('key', 1000, (lock) => lock.signal, {
+    maxHold: Infinity,
+    deferRelease: (release) => release(),
+  })
   assert.equal(signal.aborted, false)
 })
 
@@ -45,7 +63,7 @@ test('if the promise of `deferRelease` rejects, the lock is released after the c
   const redlock = open(t)
   const warned = once(process, 'warning')
   const wrong = async (_release, result) => (await result).getStream()
-  assert.equal(await redlock.withLock('key', 1000, () => 'text', { deferRelease: wrong }), 'text')
+  assert.equal(await redlock.withLock('key', 1000, () => 'text', { maxHold: Infinity, deferRelease: wrong }), 'text')
   const [{ code, message }] = await warned
   assert.deepEqual([code, /getStream is not a function/.test(message)], ['QUORLOCK_DEFER_RELEASE', true])
   await redlock.settled()
@@ -57,7 +75,7 @@ test('if the promise of `deferRelease` rejects, the lock is released after the c
   t.after(() => process.off('warning', unexpected))
   const failure = new Error('mine')
   await assert.rejects(
-    redlock.withLock('key', 1000, () => Promise.reject(failure), { deferRelease: wrong }),
+    redlock.withLock('key', 1000, () => Promise.reject(failure), { maxHold: Infinity, deferRelease: wrong }),
     (error) => error === failure,
   )
   await redlock.settled()
@@ -68,7 +86,7 @@ test('withLock() does not mistake a result with a `subscribe` method for an Obse
   const user = { subscribe: () => assert.fail('the user was subscribed') }
   // The caller would wait for this promise if the result were an Observable.
   const deferRelease = () => new Promise(never)
-  assert.equal(await open(t).withLock('key', 1000, () => user, { deferRelease }), user)
+  assert.equal(await open(t).withLock('key', 1000, () => user, { maxHold: Infinity, deferRelease }), user)
 })
 
 test('withLock() rejects a deferRelease option that is not a function', async (t) => {
