@@ -507,6 +507,11 @@ export function formatKeys(key: LockKey): string {
   return key.length > MAX_SHOWN_KEYS ? `${shown} and ${key.length - MAX_SHOWN_KEYS} more` : shown
 }
 
+/** Names a granted lock. As in `quorlock list`, permit 0 goes unmentioned, because it is also that of every plain lock. */
+export function formatLock({ key, permit }: { key: LockKey; permit: number }): string {
+  return permit === 0 ? formatKeys(key) : `${formatKeys(key)} (permit ${permit})`
+}
+
 /** For example ` after 3 attempts in 1.2 s`, with the leading space. Empty if there is nothing to report. */
 export function formatAttempts(attempts: number, waitedMs = 0): string {
   const afterAttempts = attempts === 0 ? '' : ` after ${attempts} attempt${attempts === 1 ? '' : 's'}`

@@ -7,7 +7,7 @@ import type { LockKey, LockProvider, LostReason, VoteCode } from '../types'
 /** The events that you can listen to with {@link Redlock.on}, each with the payload that its listeners receive. */
 export interface RedlockEvents {
   /** A lock has been lost, and its `signal` has just aborted. */
-  lost: { key: LockKey; id: string; reason: LostReason }
+  lost: { key: LockKey; permit: number; id: string; reason: LostReason }
 
   /**
    * A node has stopped granting locks, or its server gives a new reason for that. It is not emitted for a dropped
@@ -136,6 +136,9 @@ export interface LostMessage {
 
   /** The {@link Lock.key}. */
   key: LockKey
+
+  /** The {@link Lock.permit}. */
+  permit: number
 
   /** The {@link Lock.id}. */
   id: string

@@ -475,7 +475,7 @@ export abstract class Lease {
 
   /** Follows {@link markLost}, and runs user code: the listeners of the lock's signal and of the `lost` event. */
   reportLoss(reason: LostReason): void {
-    const loss = { key: this.key, id: this.id, reason }
+    const loss = { key: this.key, permit: this.permit, id: this.id, reason }
     if (this.#emitter.isLossWatched) this.#wasLossHeard = true
 
     this.#emitter.publishLoss(loss)

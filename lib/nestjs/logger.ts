@@ -6,7 +6,7 @@ import { Logger, type LoggerService } from '@nestjs/common'
 import { type LockError, QuorumUnavailableError } from '../errors/classes'
 import { escapeControlChars } from '../errors/describe'
 import { formatFault } from '../errors/faults'
-import { formatKeys } from '../errors/messages'
+import { formatLock } from '../errors/messages'
 import { formatVotes } from '../errors/votes'
 import { callListener } from '../events/emitter'
 import type { Redlock } from '../redlock'
@@ -59,9 +59,10 @@ export function attachLogger(redlock: Redlock, { log, warn }: InstanceLog): void
     return warn(`no quorum of nodes, so calls use their fallback from now on: ${formatVotes(cause?.votes ?? [])}`)
   })
 
-  redlock.on('lost', ({ key, reason }) => {
+  redlock.on('lost', (loss) => {
+    const { reason } = loss
     const explanation = reason === 'closed' ? 'it was not released before the timeout of close()' : reason
-    return warn(`lost the lock ${formatKeys(key)}: ${explanation}`)
+    return warn(`lost the lock ${formatLock(loss)}: ${explanation}`)
   })
 
   const { emitter } = redlock[PARTS]()

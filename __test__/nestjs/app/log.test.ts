@@ -51,6 +51,16 @@ test('RedlockModule logs one line whenever a Redis server goes down or comes up,
   await waitFor(() => logger.lines.some((line) => line === 'warn [Redlock] lost the lock "lock:lost": gone'))
 })
 
+test('the log names the permit of a lost lock', async (t) => {
+  const logger = new Recorder()
+  const app = await start(t, { imports: [RedlockModule.forRoot({ nodes: memory(), shutdownTimeout: 0, logger })] })
+  const redlock = app.get(RedlockService, { strict: false })
+  await Promise.all([1, 2].map(() => redlock.acquire('lock:export', 30_000, { limit: 2 })))
+  await app.close()
+
+  assert.match(logger.lines.join('\n'), /lost the lock "lock:export" \(permit 1\): /)
+})
+
 test('the log says only once in its line that a restarted server is quarantined', async (t) => {
   const nodes = await servers(t)
   const logger = new Recorder()
