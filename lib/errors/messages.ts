@@ -119,11 +119,18 @@ export function contendedError(
   else problem = say('the lock was not granted in time')
 
   let hint = holdsData ? FOREIGN_VALUE_HINT : getHolderHint(holder, isOwn, memoryName)
+  if (limit > 1 && !holdsData) hint = PERMIT_HOLDERS_HINT[memoryName === undefined ? 'nodes' : 'memory']
   if (hasYoungVoters && refusals <= nodeCount / 2) hint = YOUNG_VOTERS_HINT + hint
 
-  const explanation = `${problem.detail}${formatAttempts(attempts, waited)}${hint}${formatVoteList(votes, holder)}`
+  // The votes on a semaphore concern one permit that was chosen at random, whose holder is no more to blame than the others.
+  const voteList = formatVoteList(limit > 1 ? votes.map(withoutHolder) : votes, holder)
+  const explanation = `${problem.detail}${formatAttempts(attempts, waited)}${hint}${voteList}`
   const { message, detail } = couldNotLock(key, problem.message, explanation)
   return new LockContendedError(message, { detail, key, attempts, votes, foreign })
+}
+
+function withoutHolder({ holder, heldBy, remaining, ...vote }: Vote): Vote {
+  return vote
 }
 
 function isExplainedRefusal({ vote, code, holder, remaining }: Vote): boolean {
@@ -167,6 +174,11 @@ const FORCE_RELEASED = 'was force-released by an operator, but has not expired y
 const IN_TRANSIT = 'in transit to whoever has its ticket'
 
 const FOREIGN_VALUE_HINT = '. Give the lock a key of its own'
+
+const PERMIT_HOLDERS_HINT = {
+  nodes: '. To see their holders and ages, pass the key to npx quorlock inspect',
+  memory: '. heldLocks() shows their holders and ages',
+}
 
 /** Tests that each create their own Redlock on plain `'memory'` share their locks by mistake. */
 const UNNAMED_MEMORY_HINT =
