@@ -5,7 +5,7 @@
 import { isLocked } from './admin/is-locked'
 import { listLocks } from './admin/scan'
 import { BaseLockProvider } from './calls/base-lock-provider'
-import type { CallContext } from './calls/context'
+import type { ProviderParts } from './calls/context'
 import { Client } from './engine-client/client'
 import type { RedisSource } from './engine-client/redis-source'
 import { Router } from './engine-client/router'
@@ -23,7 +23,7 @@ import type { ConnectOptions, FoundLock, HeldLock, Inspection, RedlockOptions, S
 const DEFAULT_CONNECT_TIMEOUT_MS = 10_000
 
 /** @internal */
-export interface RedlockParts extends CallContext {
+export interface RedlockParts extends ProviderParts {
   readonly redis: RedisSource
 }
 

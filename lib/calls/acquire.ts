@@ -16,9 +16,10 @@ export async function acquire(
   const trace = startTrace(context, request)
 
   try {
-    const { lock } = await context.source.acquire(request)
-    trace?.granted(lock)
-    return lock
+    const lease = await context.source.acquire(request)
+    context.heldLeases.add(lease, request)
+    trace?.granted(lease.lock)
+    return lease.lock
   } catch (error) {
     reportFailure(context, request, trace, error)
     throw error
@@ -41,6 +42,7 @@ export async function tryAcquire(
       return null
     }
 
+    context.heldLeases.add(result, request)
     trace?.granted(result.lock)
     return result.lock
   } catch (error) {

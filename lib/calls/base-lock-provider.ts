@@ -11,6 +11,7 @@ import { EventEmitter } from 'node:events'
 import { MAX_MS, validateCallback, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { validateSubscription } from '../events/emitter'
 import type { RedlockEvents } from '../events/types'
+import { HeldLeases } from '../lock/held-leases'
 import type { LockCallback } from '../lock/source'
 import { CONTROL, type Control, INTERFACE_VERSION } from '../runtime/control'
 import { CAMPAIGNS, LOCK_CONTEXT, PARTS } from '../runtime/symbols'
@@ -29,7 +30,7 @@ import type {
 } from '../types'
 import { acquire, tryAcquire } from './acquire'
 import { type BatchCallback, type BatchHost, createBatch } from './batch'
-import type { CallContext } from './context'
+import type { CallContext, ProviderParts } from './context'
 import { createLock } from './create-lock'
 import { Campaigns } from './leader-election'
 import { type LockCall, type LockContext, NO_LOCK_CONTEXT } from './lock-context'
@@ -52,12 +53,13 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param control the members in which the `Control` of a subclass differs
    * @internal
    */
-  constructor(context: CallContext, control: Partial<Control> = {}) {
+  constructor({ settings, source, emitter }: ProviderParts, control: Partial<Control> = {}) {
     super()
+    const context = { settings, source, emitter, heldLeases: new HeldLeases(settings, emitter) }
     this.#context = context
     this.#campaigns = new Campaigns(context)
     this.#control = { ...this.#createControl(), ...control }
-    context.emitter.attach(this)
+    emitter.attach(this)
   }
 
   /** The longest TTL that this instance accepts, in milliseconds. See {@link RedlockOptions.maxTtl}. */
@@ -485,9 +487,12 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
       validateKnownOptions('options', validateObject('options', options), ['timeout'])
       if (options.timeout !== undefined) validateInteger('timeout', options.timeout, 0, MAX_MS)
 
-      const { source, emitter } = this.#context
+      const { source, emitter, heldLeases } = this.#context
       this.#control.drain()
-      this.#closePromise ??= source.close(options).finally(() => emitter.close())
+      this.#closePromise ??= source.close(options).finally(() => {
+        heldLeases.close()
+        emitter.close()
+      })
       return this.#closePromise
     } catch (error) {
       return Promise.reject(error)
@@ -530,12 +535,12 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   }
 
   /** @internal */
-  [PARTS](): CallContext {
+  [PARTS](): ProviderParts {
     return this.#context
   }
 
   #createControl(): Control {
-    const { settings, source, emitter } = this.#context
+    const { settings, source, emitter, heldLeases } = this.#context
 
     return {
       version: INTERFACE_VERSION,
@@ -551,6 +556,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
       beginShutdown: (waitLimitMs) => {
         this.#campaigns.stopAll()
         source.limitWaits(waitLimitMs)
+        heldLeases.watchShutdown(waitLimitMs)
       },
       warn: (code, message) => emitter.warn(code, message),
       claim: (key, ttl, guardedTtl) => claim(this.#context, key, ttl, guardedTtl),

@@ -9,6 +9,7 @@ import {
 } from '../errors/classes'
 import { AcquireTrace, channels } from '../events/diagnostics'
 import type { Emitter } from '../events/emitter'
+import type { HeldLeases } from '../lock/held-leases'
 import type { Lease } from '../lock/lease'
 import type { LockSource, Refusal } from '../lock/source'
 import { expectsContention, type LockRequest } from '../options/request'
@@ -17,10 +18,15 @@ import type { Settings } from '../options/settings'
 import { ServedByBatch } from './batch'
 
 /** What an instance is made of. A `Redlock`, a `FallbackLock` and a `PostgresLockProvider` differ in their source. */
-export interface CallContext {
+export interface ProviderParts {
   readonly settings: Settings
   readonly source: LockSource
   readonly emitter: Emitter
+}
+
+/** What the calls of one instance work with. */
+export interface CallContext extends ProviderParts {
+  readonly heldLeases: HeldLeases
 }
 
 /** Asks for the lock of a try-lock, which waits for a holder only if the call has a wait of its own. */

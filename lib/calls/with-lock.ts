@@ -100,6 +100,7 @@ export async function runWithLock<T>(
     throw error
   }
 
+  context.heldLeases.add(lease, request)
   trace?.granted(lease.lock)
   return await lease.run(fn)
 }

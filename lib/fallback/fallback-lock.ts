@@ -102,8 +102,9 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
  * exclude each other just as they do on the real nodes.
  */
 class LocalFallback extends BaseRedlock {
-  constructor({ scope, fakeCluster, native }: Settings) {
-    const { keyPrefix, maxTtl, maxHold, driftFactor } = native
+  constructor({ scope, fakeCluster, native, hasOwnMaxHold }: Settings) {
+    const { keyPrefix, maxTtl, driftFactor } = native
+    const maxHold = hasOwnMaxHold ? native.maxHold : undefined
     const name = createHash('sha256').update(scope).digest('hex').slice(0, 32)
 
     const nodeOptions = {

@@ -23,6 +23,7 @@ import { isFirstWarning } from '../runtime/warnings'
 import { MAX_EXPIRES_IN_MS } from '../storage/ticket'
 import type { LockKey, LostReason, ReleaseResult, Vote } from '../types'
 import { FencedLockHandle, LockHandle } from './handle'
+import type { HeldLeases } from './held-leases'
 import { rejectLazyResult } from './lazy-result'
 import { checkBeforeThrowing, ReleasedError } from './signal'
 import type { LockCallback } from './source'
@@ -42,7 +43,7 @@ export interface Transfer {
 
 /** What a lease needs from the source that has granted it. */
 export interface LeaseIssuer {
-  readonly settings: { readonly maxTtl: number }
+  readonly settings: { readonly maxTtl: number; readonly hasOwnMaxHold: boolean }
   /** Receives the loss of the lock, and its warnings. */
   readonly emitter: Emitter
   /** Replaces the default explanations of why a lock was lost, which speak of Redis nodes. */
@@ -91,6 +92,12 @@ export abstract class Lease {
    * exit before that.
    */
   declare isHolderDone?: boolean
+
+  // These belong to `HeldLeases`, and have a meaning only while `heldIn` is set.
+  heldIn: HeldLeases | null = null
+  heldIndex = 0
+  heldSince = 0
+  warnsOfAge = false
 
   readonly #issuer: LeaseIssuer
   /** The emitter of the `FallbackLock` for which the issuer has granted this lock, if any. See {@link degrade}. */
@@ -161,6 +168,15 @@ export abstract class Lease {
 
   get isHeld(): boolean {
     return this.remaining > 0
+  }
+
+  /** Whether the lock has been released or reported as lost. Unlike `isHeld`, this does not ask the store. */
+  get hasEnded(): boolean {
+    return this.#state !== HELD
+  }
+
+  get hasIssuerMaxHold(): boolean {
+    return this.#issuer.settings.hasOwnMaxHold
   }
 
   /** Whether the release has begun, even if the lock was lost before. */
@@ -395,6 +411,7 @@ export abstract class Lease {
     if (this.#state !== HELD) return
 
     this.#state = RELEASED
+    this.heldIn?.delete(this)
     // A signal aborts only once, so it cannot report a loss that the release discovers.
     if (this.#lossError === null) this.#isSignalWatched = false
   }
@@ -469,6 +486,7 @@ export abstract class Lease {
     if (this.#state === LOST) return false
 
     this.#state = LOST
+    this.heldIn?.delete(this)
     this.#lossError ??= this.#createLossError(reason, votes)
     return true
   }

@@ -35,7 +35,10 @@ export interface Control {
   /** Makes the instance reject new and waiting calls, while its locks stay held. */
   drain(): void
 
-  /** Ends the elections of the instance for good, and limits how long its calls wait for other holders. */
+  /**
+   * Ends the elections of the instance for good, and limits how long its calls wait for other holders. The log names the
+   * locks that are still held after that time.
+   */
   beginShutdown(waitLimitMs: number): void
 
   /** Writes a warning to the log of the instance. */

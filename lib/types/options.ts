@@ -267,6 +267,8 @@ export interface AcquireOptions {
    * runs out at that point and the lock is lost, although the initial TTL or a call of `extend()` may last longer. That
    * does not stop your work, so a second holder may start beside it.
    *
+   * If neither the call nor the instance sets it, a lock that is five minutes old causes the warning `QUORLOCK_LONG_HOLD`.
+   *
    * @default the instance's `maxHold`, which is `Infinity`
    */
   maxHold?: number | undefined

@@ -246,6 +246,21 @@ function withApollo(type: Type) {
   return { imports: [GraphQLModule.forRoot({ driver, typeDefs })], providers: [type] }
 }
 
+test('the log names the locks that are held while a request keeps the shutdown waiting beyond shutdownTimeout', async (t) => {
+  const logger = new Recorder()
+  const { redlock, answer, mayLock, beginShutdown } = await startOrder(t, 'Express', { shutdownTimeout: 20, logger })
+  const chat = await redlock.acquire('lock:chat', 60_000, { renew: true })
+  await beginShutdown()
+
+  try {
+    const expected = new RegExp(`^warn .* outlasted shutdownTimeout .*"lock:chat" with id ${chat.id} for \\d+ s`)
+    await waitFor(() => logger.lines.some((line) => expected.test(line)))
+  } finally {
+    mayLock()
+    await answer
+  }
+})
+
 for (const server of FRAMEWORKS) {
   test(`a request that ${server} still serves gets a free key, however long ago shutdownTimeout has passed`, async (t) => {
     const nodes = (await servers(t, 1)).map(({ url }) => url)

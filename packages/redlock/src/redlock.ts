@@ -123,7 +123,8 @@ export class Redlock extends EventEmitter {
   ): Promise<T> {
     const request: LockRequest = { resources, durationMs: duration, settings, version: 5 }
 
-    const { result } = await this.#withLock(request, {}, async (acquisition) => {
+    // redlock extends the lock for as long as the routine takes, and has no setting that would answer a warning about that.
+    const { result } = await this.#withLock(request, { maxHold: Infinity }, async (acquisition) => {
       const lock = Lock.create(this, resources, acquisition)
       const result = await routine(createLossSignal(acquisition.held.signal), { lock, extensions: 0 })
       await lock.release()
