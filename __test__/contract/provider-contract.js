@@ -193,7 +193,7 @@ function describeProviderContract(name, { open, isDegraded = false, hasTickets =
       const { key, id } = await locks.withLock(uniqueKey(), 1000, outlive, { renew: false })
       await new Promise(setImmediate) // Node.js emits warnings in the next tick
 
-      assert.deepEqual(events, [{ key, id, reason: 'expired' }])
+      assert.deepEqual(events, [{ key, permit: 0, id, reason: 'expired' }])
       assert.deepEqual([published.length, warnings], [1, []])
     })
 

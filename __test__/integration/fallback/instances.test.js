@@ -51,7 +51,7 @@ test('a FallbackLock emits lost for a lock of its fallback', async (t) => {
 
   await fallback.advance(5000)
 
-  assert.deepEqual(await lost, [{ key, id, reason: 'expired' }])
+  assert.deepEqual(await lost, [{ key, permit: 0, id, reason: 'expired' }])
 })
 
 test('a sharded fallback refuses to lock keys of different groups together', async (t) => {
