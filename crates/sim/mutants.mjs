@@ -858,6 +858,7 @@ export const mutantTests = {
   ReclaimingServerVotes: 'after_a_restart_of_all_nodes_the_reclaim_period',
   ReservedPermitIsNoRival: 'a_single_attempt_that_finds_no_permit',
   SeveralKeysNeverBypass: 'goes_ahead_of_a_later_writer_of_another',
+  ShortenedAtExit: 'keeps_the_validity_that_renewals_have_promised',
   StrictRunsWideRounds: 'after_a_restart_of_all_nodes_the_reclaim_period',
   TicketLifeBeginsAgain: 'a_ticket_expires_on_time_however_often',
   TicketPutWhereMissing: 'in_a_wide_round_a_ticket_needs_a_quorum',

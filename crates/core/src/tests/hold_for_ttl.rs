@@ -196,6 +196,19 @@ fn closing_a_client_leaves_its_lock_held_for_its_ttl_taken_even_if_the_job_is_st
 }
 
 #[test]
+fn a_holder_that_is_cut_off_keeps_the_validity_that_renewals_have_promised() {
+    let mut fixture = Fixture::new(3);
+    let slot = fixture.hold_lock(AcquireParams { renew: true, ..with_hold_for_ttl(5000) });
+    fixture.run_timers_for(4000);
+    let promised_end = fixture.now + fixture.remaining(slot);
+
+    let now = fixture.now;
+    fixture.engine.end_calls(now, &mut fixture.platform, 0);
+    fixture.settle();
+    assert!(fixture.nodes.iter().all(|node| node.expiry("k") >= Some(promised_end)));
+}
+
+#[test]
 fn a_renewed_key_is_shortened_after_the_renewal_in_flight_and_before_the_call_ends() {
     let mut fixture = Fixture::new(3);
     let slot = fixture.hold_lock(AcquireParams { renew: true, ..with_hold_for_ttl(5000) });
