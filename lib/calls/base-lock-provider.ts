@@ -490,6 +490,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
       const { source, emitter, heldLeases } = this.#context
       this.#control.drain()
       this.#closePromise ??= source.close(options).finally(() => {
+        this.#campaigns.close()
         heldLeases.close()
         emitter.close()
       })

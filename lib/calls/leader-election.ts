@@ -46,6 +46,8 @@ interface Campaign {
   isWaiting: boolean
   /** The lock of the latest term, which may have ended. */
   lock: Lock | null
+  /** Cancels the timer by which the latest term keeps the process alive. */
+  cancelKeepAlive?: () => void
 }
 
 /** The running calls of `runAsLeader()` of one instance. */
@@ -114,6 +116,11 @@ export class Campaigns {
     this.#isStopped = true
     for (const { key, stop } of this.#campaigns) stop.abort(closedError('keep the leadership of', key))
   }
+
+  /** Lets the process end although a leader hangs, because the instance has closed. */
+  close(): void {
+    for (const { cancelKeepAlive } of this.#campaigns) cancelKeepAlive?.()
+  }
 }
 
 /** Campaigns for the leadership, term after term, until it is stopped or `fn` ends a term of its own accord. */
@@ -129,7 +136,7 @@ async function runCampaign(context: CallContext, campaign: Campaign, fn: LockCal
       isElected = true
       campaign.isWaiting = false
       campaign.lock = lock
-      return serveTerm(lock, fn, stop, clock)
+      return serveTerm(lock, fn, campaign, clock)
     }
 
     try {
@@ -156,21 +163,18 @@ async function runCampaign(context: CallContext, campaign: Campaign, fn: LockCal
 }
 
 /** Runs `fn` as the leader. Resolves with true if `fn` has resigned, by returning or by releasing the lock. */
-async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSignal, clock: Clock): Promise<boolean> {
+async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, campaign: Campaign, clock: Clock): Promise<boolean> {
+  const stop = campaign.stop.signal
   const lease = LockHandle.getLease(lock)
   lease.owner = 'a leader election'
 
-  // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal. Once the campaign
-  // has been stopped, that wait is over, and a function that hangs must not keep the process from ending.
-  const cancelKeepAlive = clock.after(MAX_MS, () => {})
-
   const subscription = { signal: null }
-  const interrupt = () => {
-    cancelKeepAlive()
-    lease.interrupt(getAbortReason(stop))
-  }
+  const interrupt = () => lease.interrupt(getAbortReason(stop))
   listenForAbort(stop, subscription, interrupt)
   if (stop.aborted) interrupt()
+
+  // A held lock does not keep the process alive, and `fn` may be waiting for nothing but its signal.
+  campaign.cancelKeepAlive = clock.after(MAX_MS, () => {})
 
   try {
     await fn(lock)
@@ -179,7 +183,7 @@ async function serveTerm(lock: Lock, fn: (lock: Lock) => unknown, stop: AbortSig
     if (isCausedByAbort(error, lock)) return !isInterrupted(lock.signal)
     throw error
   } finally {
-    cancelKeepAlive()
+    campaign.cancelKeepAlive()
     stopListeningForAbort(subscription)
   }
 }
