@@ -20,9 +20,21 @@ type Corrector = (name: string, keyPrefix: string) => Correction
 const INVISIBLE_ENDS = /^[\s\p{Cc}\p{Cf}]+|[\s\p{Cc}\p{Cf}]+$/gu
 
 /** Slips can be combined, so they are undone from the outside in. */
-const CORRECTORS: Corrector[] = [trimInvisible, removePermit, removeQuotes, decodeEscapes, removePrefix]
+const CORRECTORS: Corrector[] = [
+  trimInvisible,
+  removePunctuation,
+  removePermit,
+  removeQuotes,
+  trimInvisible,
+  decodeEscapes,
+  removePrefix,
+]
 
-/** For a key that is free. Returns a hint if the operator has probably meant another key, which is taken. */
+/** Messages cut a long key short, and end it with an ellipsis. */
+const SHORTENED_KEY_HINT =
+  'The key ends with "…", so a message has probably cut it short. Find the whole key with npx quorlock list.'
+
+/** For a key that is free. Returns a hint if the operator has probably meant another key. */
 export async function findMistypedKeyHint(keyspace: Keyspace, typed: string): Promise<string | undefined> {
   const { keyPrefix } = keyspace
   const advice: string[] = []
@@ -41,7 +53,7 @@ export async function findMistypedKeyHint(keyspace: Keyspace, typed: string): Pr
     }
   }
 
-  return undefined
+  return name.endsWith('…') ? SHORTENED_KEY_HINT : undefined
 }
 
 function trimInvisible(name: string): Correction {
@@ -51,6 +63,11 @@ function trimInvisible(name: string): Correction {
   return { name: name.replace(INVISIBLE_ENDS, ''), advice }
 }
 
+/** In a message, a colon, a comma or a full stop follows the key. */
+function removePunctuation(name: string): Correction {
+  return { name: name.replace(/[:,.]$/, ''), advice: 'Leave out the punctuation after it.' }
+}
+
 function removePermit(name: string): Correction {
   const [, key = name, permit] = /^(.*) \(permit (\d+)\)$/s.exec(name) ?? []
   return { name: key, advice: `"(permit ${permit})" is not part of the key. For unlock, pass --permit ${permit}.` }
@@ -58,8 +75,8 @@ function removePermit(name: string): Correction {
 
 function removeQuotes(name: string): Correction {
   const advice = 'Leave out the quotes around it, and any backslashes that came with them.'
-  const [, quote, inner = name] = /^(["'`])(.*)\1$/s.exec(name) ?? []
-  if (quote !== '"') return { name: inner, advice }
+  const inner = name.replace(/^["'`“‘]|["'`”’]$/g, '')
+  if (!name.startsWith('"')) return { name: inner, advice }
 
   // Error messages quote a key as JSON.
   try {
