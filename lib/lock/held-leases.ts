@@ -1,6 +1,7 @@
 // The locks that the callers of one instance hold, and the warnings about those that last too long.
 
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { quote } from '../errors/describe'
 import { formatLock } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { type LockRequest, lacksMaxHold } from '../options/request'
@@ -17,6 +18,8 @@ const SEARCH_PAUSE_MS = 1000
 const WARNING_PAUSE_MS = 60_000
 
 const MAX_NAMED_LOCKS = 5
+
+const RESTART_REMEDY = 'end its work, or restart this process'
 
 /**
  * Each lock enters at its grant, and leaves when it is released or lost. One timer serves them all, and keeps neither the
@@ -114,8 +117,7 @@ export class HeldLeases {
   #warnOfAge(leases: Lease[]): void {
     for (const lease of leases) lease.warnsOfAge = false
 
-    const isOnNodes = this.#settings.native.nodes[0]?.memory === undefined && !leases.some((lease) => lease.isDegraded)
-    const remedy = isOnNodes ? 'pass its key and --id to npx quorlock unlock' : 'end its work, or restart this process'
+    const remedy = leases.some((lease) => lease.isDegraded) ? RESTART_REMEDY : formatRemedy(this.#settings)
     const problem = 'locks are renewed without a limit, and their work may hang or have lost its handle'
     const hint = `To free a lock, ${remedy}. If it is meant to last, give it a maxHold, which may be Infinity`
     this.#emitter.warn('LONG_HOLD', `${problem}: ${this.#formatLeases(leases)}. ${hint}`)
@@ -132,4 +134,12 @@ export class HeldLeases {
     const otherCount = leases.length - named.length
     return named.join(', ') + (otherCount > 0 ? ` and ${otherCount} more` : '')
   }
+}
+
+/** The command line only reaches locks on Redis nodes, and has to be told where they are. */
+function formatRemedy({ native: { nodes, keyPrefix }, sharded }: Settings): string {
+  if (nodes[0]?.memory !== undefined) return RESTART_REMEDY
+
+  const prefixOption = keyPrefix === '' ? '' : ` --prefix ${quote(keyPrefix)}`
+  return `run npx quorlock unlock <key> --id <id>${prefixOption}${sharded ? ' --sharded' : ''}`
 }
