@@ -276,8 +276,8 @@ for (const Adapter of [ExpressAdapter, FastifyAdapter]) {
 /** Compiled only: the result is a promise. */
 export const wrong = (redlock: RedlockService, rows: Readable) =>
   redlock.withLock('key', 5000, () => rows, {
-    // @ts-expect-error without await
     maxHold: Infinity,
+    // @ts-expect-error without await
     deferRelease: (release, result) => finished(result, release),
   })
 

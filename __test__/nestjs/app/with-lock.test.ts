@@ -424,7 +424,8 @@ for (const [name, Locked, method] of [
     assert.deepEqual([...Object.keys(values), 'ticket'], allowedOptions('withLock'), 'this test must know all options')
 
     const mock = { [method]: (_key: string, ttl: number, _fn: unknown, options: object) => ({ ttl, options }) }
-    const redlock = new TestRedlock()
+    // A decorator cannot know whether its instance has the maxHold that deferRelease needs.
+    const redlock = new TestRedlock({ maxHold: Infinity })
     t.after(() => redlock.close({ timeout: 0 }))
 
     for (const pair of Object.keys(values).flatMap((one) => Object.keys(values).map((other) => [one, other]))) {

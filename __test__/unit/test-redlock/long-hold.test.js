@@ -4,6 +4,11 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
+const { LockHandle } = require('../../../dist/lock/handle')
+const { HeldLeases } = require('../../../dist/lock/held-leases')
+const { parseRequest } = require('../../../dist/options/request')
+const { parseOptions } = require('../../../dist/options/settings')
+const { PARTS } = require('../../../dist/runtime/symbols')
 const { captureWarnings } = require('../../helpers/warnings')
 const { open, openWithFallback } = require('./helpers')
 
@@ -102,6 +107,21 @@ test('a lock of a fallback is reported too, without the advice to use the comman
   const warnings = await advance(5 * MINUTE)
   assert.equal(warnings.length, 1)
   assert.match(warnings[0], /"key" with id .* restart this process/)
+})
+
+test('for a lock on Redis, the warning has the options with which the command line finds it', async (t) => {
+  const redlock = open(t)
+  const advance = watch(t, redlock)
+  const { settings, emitter } = redlock[PARTS]()
+  const onRedis = parseOptions({ nodes: 'redis://localhost:1', keyPrefix: 'shop:', sharded: true })
+
+  const lock = await redlock.acquire('key', TTL, { renew: true, maxHold: Infinity })
+  const heldLeases = new HeldLeases({ ...onRedis, clock: settings.clock }, emitter)
+  const lease = LockHandle.getLease(lock)
+  lease.heldIn.delete(lease)
+  heldLeases.add(lease, parseRequest(onRedis, 'withLock', 'key', TTL))
+
+  assert.match((await advance(5 * MINUTE)).join(), /npx quorlock unlock <key> --id <id> --prefix "shop:" --sharded\./)
 })
 
 test('the event "lost" names the permit', async (t) => {
