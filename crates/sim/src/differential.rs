@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use quorlock_core::key_layout::INTENT_SUFFIX;
 use quorlock_core::{
-    ChannelId, Command, GrantMark, Instant, KeyMask, Keys, LockId, MAX_TOKEN_SKEW_US, Membership, MembershipRecord,
-    MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind, SHARED_VALUE_SUFFIX, Scope,
-    SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
+    ChannelId, Command, GrantMark, Instant, KeyMask, KeyState, Keys, LockId, MAX_TOKEN_SKEW_US, Membership,
+    MembershipRecord, MemoryServer, QueueAction, Reply, ReplyEnvelope, Request, RequestId, RequestKind,
+    SHARED_VALUE_SUFFIX, Scope, SharedCommand, StoredKey, StoredValue, TICKET_VALUE_SUFFIX, TokenRange, Vote, WaiterId,
 };
 use quorlock_redis::{Address, Options, RedisNode, connect};
 use tokio::time::timeout;
@@ -194,7 +194,7 @@ impl ServerPair {
         let real = self.execute_on_real_server(batch).await;
 
         for (request, (simulated, real)) in batch.iter().zip(simulated.iter().zip(&real)) {
-            if without_error_message(simulated) != without_error_message(real) {
+            if normalize(simulated) != normalize(real) {
                 return Err(format!("{request:?}: the reply is {real:?}, but simulated {simulated:?}"));
             }
         }
@@ -408,7 +408,8 @@ impl ServerPair {
         WaiterId::new(channel, "", rng.pick(&[0, 0x8600_0000]), rng.below(3) as u32)
     }
 
-    /// Makes some shared acquires bypass the intent locks of some keys, some acquires skip keys, and some releases notify the next waiter.
+    /// Makes some shared acquires bypass the intent locks of some keys, some acquires skip keys, and some releases
+    /// notify the next waiter.
     ///
     /// Only releases whose keys occur once in the batch are eligible. Coalesced releases of one key notify the waiter
     /// once, whereas the in-memory server executes them separately and would notify it each time.
@@ -523,11 +524,20 @@ fn format_value(entry: &StoredKey) -> String {
     }
 }
 
-/// Blanks the error message in a reply. The two servers must agree on the kind of an error, but not on its wording.
-fn without_error_message(reply: &Reply) -> Reply {
+/// Leaves out what the two servers need not agree on: the wording of an error, and the name of a holder's process, which
+/// the in-memory server does not store.
+fn normalize(reply: &Reply) -> Reply {
     let mut reply = reply.clone();
-    if let Reply::Vote(Vote { error: Some(error), .. }) = &mut reply {
-        error.message = "".into();
+    match &mut reply {
+        Reply::Vote(Vote { error: Some(error), .. }) => error.message = "".into(),
+        Reply::Holders(states) => {
+            for state in states {
+                if let KeyState::Held { value, .. } = state {
+                    *value = value.replace(&format!(" {PROCESS_NAME}"), "").into();
+                }
+            }
+        }
+        _ => {}
     }
     reply
 }
