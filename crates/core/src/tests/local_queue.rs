@@ -236,3 +236,19 @@ fn the_work_per_call_does_not_grow_with_the_length_of_the_queue() {
         }
     }
 }
+
+#[test]
+fn calls_that_return_to_the_front_do_not_follow_a_delegate_that_waits_behind_them() {
+    let permit = AcquireParams { mode: LockMode::Semaphore(2), ..params("k", ms(1)) };
+    let mut queues = LocalQueues::default();
+    let [delegate, first, second] = [0, 1, 2].map(|slot| (SlotId { slot, generation: 0 }, queues.add_ref(&permit)));
+
+    queues.push_back(delegate.0, &delegate.1);
+    queues.offer_delegate(delegate.0, &delegate.1);
+    queues.push_front(second.0, &second.1);
+    queues.push_front(first.0, &first.1);
+
+    assert!(!queues.follow_delegate(first.0, &first.1, ms(1000)));
+    assert!(queues.follow_delegate(second.0, &second.1, ms(1000)));
+    assert_eq!(queues.delegate(&first.1), Some(first.0));
+}

@@ -80,6 +80,11 @@ impl LocalQueues {
     /// Makes the call a follower if another call is the delegate for its mode, and returns whether it did. The call
     /// itself would have polled at least once in each `delay_max`.
     pub(crate) fn follow_delegate(&mut self, call: SlotId, handle: &QueueHandle, delay_max: Duration) -> bool {
+        // The delegate may have lost its turn, and then waits for this call.
+        if self.delegation(handle).is_some() {
+            self.offer_delegate(call, handle);
+        }
+
         let order = self.order(call);
         let Some(delegation) = self.delegation_mut(handle).filter(|delegation| delegation.delegate != call) else {
             return false;
@@ -105,7 +110,11 @@ impl LocalQueues {
         if self.delegation(handle).is_some_and(has_turn) {
             return;
         }
-        self.queues[id].delegations.entry(handle.mode).or_insert_with(|| Delegation::new(call)).delegate = call;
+
+        let order = self.order(call);
+        let delegation = self.queues[id].delegations.entry(handle.mode).or_insert_with(|| Delegation::new(call));
+        delegation.delegate = call;
+        delegation.followers.remove(&order);
     }
 
     /// Lets all followers of this call go on, because many permits seem to be free.
