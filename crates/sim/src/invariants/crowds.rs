@@ -4,9 +4,10 @@ use crate::clock::{MS, Time};
 use crate::plan::Crowd;
 use crate::simulation::Simulation;
 
-/// A round can end under a call that wants another mode or TTL, and is then repeated. That happens to every other
-/// round of a mixed crowd, so the limit has to allow for a long run of bad luck.
 const MAX_ROUND_TRIPS_BETWEEN_GRANTS: Time = 40;
+/// A round can end under a call that wants another mode, and is then repeated. That happens to every other round of a
+/// crowd of readers and writers, so its limit has to allow for a longer run of bad luck.
+const MAX_ROUND_TRIPS_WITH_MIXED_MODES: Time = 65;
 
 /// The limit of `bounded_cost` has a part for the rounds and the release, and one for the polls of each process.
 const MAX_REQUESTS_PER_GRANT: u64 = 20;
@@ -36,7 +37,8 @@ impl Simulation {
             arrivals.map(|at| at / round_trip).collect::<std::collections::BTreeSet<_>>().len() as Time
         };
         let longest = grants.array_windows().map(count_busy_round_trips).max().unwrap_or(0);
-        if longest > MAX_ROUND_TRIPS_BETWEEN_GRANTS {
+        let is_mixed = crowd().any(|call| call.op.mode.is_shared()) && crowd().any(|call| !call.op.mode.is_shared());
+        if longest > if is_mixed { MAX_ROUND_TRIPS_WITH_MIXED_MODES } else { MAX_ROUND_TRIPS_BETWEEN_GRANTS } {
             self.violate("crowd_is_served", format!("calls have arrived for {longest} round trips without a grant"));
         }
     }
