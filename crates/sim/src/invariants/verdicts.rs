@@ -113,7 +113,7 @@ impl Simulation {
 
         // A waiter that is no try-lock may go by a queue. `busy_means_rival` checks that there has been a reason for it.
         let was_queued = report.is_some_and(|report| report.local_blocker.is_some())
-            || self.processes[call.op.process].observations.enqueued_at >= Some(call.started_at);
+            || self.processes[call.op.process].observations.enqueued_at >= Some(self.earliest_bid(call));
         if overtime.kind == CallKind::Acquire && !call.op.retry.wait.is_zero() && was_queued {
             return true;
         }
@@ -124,6 +124,17 @@ impl Simulation {
                 || self.is_reader_behind_writer(call, key, report)
         };
         key_indices(call.op.keys).any(|key| (0..call.op.mode.permit_count()).all(|permit| was_held(key, permit)))
+    }
+
+    /// When the bid of a call has begun at the earliest. It may have inherited that of a cancelled call, and with it a
+    /// place in a remote queue.
+    fn earliest_bid(&self, call: &Call) -> Time {
+        let is_predecessor = |other: &&Call| {
+            let is_for_same_keys = other.op.process == call.op.process && other.op.keys == call.op.keys;
+            let has_ended_during_call = (call.started_at..=self.now).contains(&other.ended_at);
+            is_for_same_keys && other.order != 0 && other.op.cancel.is_some() && has_ended_during_call
+        };
+        self.calls.all.iter().filter(is_predecessor).map(|other| other.started_at).fold(call.started_at, Time::min)
     }
 
     /// Whether a writer has waited for the key during the call: with an intent lock, or in the call's own process.
