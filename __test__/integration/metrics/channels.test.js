@@ -138,7 +138,7 @@ describe('quorlock:release, quorlock:lost', () => {
     assert.equal(messages[2].id, held.id)
     assert.deepEqual(
       events,
-      messages.map(({ key, id, reason }) => ({ key, id, reason })),
+      messages.map(({ key, permit, id, reason }) => ({ key, permit, id, reason })),
     )
   })
 })
