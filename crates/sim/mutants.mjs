@@ -141,7 +141,7 @@ export const mutants = {
   ],
   SamePermitTwice: [
     'A call requests a permit that another call in its process is using.',
-    ['queue/local/permits.rs', 'queue.permits[*permit].owner.is_none()', 'true'],
+    ['queue/local/permits.rs', ' - queue.permits.used;', ';'],
   ],
   BlindRelease: [
     'A release deletes the key even if another client holds it.',

@@ -19,7 +19,7 @@ pub const MAX_KEYS: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Keys {
     One(Arc<str>),
-    Many(Arc<[Box<str>]>),
+    Many(Arc<[Arc<str>]>),
 }
 
 impl Keys {
@@ -28,12 +28,12 @@ impl Keys {
     }
 
     /// Sorts and deduplicates the keys. If only one key remains, the result is [`Self::One`].
-    pub fn many(mut keys: Vec<Box<str>>) -> Self {
+    pub fn many(mut keys: Vec<Arc<str>>) -> Self {
         keys.sort_unstable();
         keys.dedup();
 
         match keys.as_slice() {
-            [key] => Self::one(key),
+            [key] => Self::One(key.clone()),
             _ => Self::Many(keys.into()),
         }
     }
@@ -42,41 +42,34 @@ impl Keys {
     ///
     /// They stay in the order of the permits, so that an index in the reply is that of a permit. There may be more than
     /// [`MAX_KEYS`], because nodes do not vote on each of them.
-    pub(crate) fn permits<'a>(keys: impl Iterator<Item = &'a str>) -> Self {
-        Self::Many(keys.map(Box::from).collect())
+    pub(crate) fn permits(keys: impl Iterator<Item = Arc<str>>) -> Self {
+        Self::Many(keys.collect())
+    }
+
+    fn as_slice(&self) -> &[Arc<str>] {
+        match self {
+            Self::One(key) => core::slice::from_ref(key),
+            Self::Many(keys) => keys,
+        }
     }
 
     #[expect(clippy::len_without_is_empty, reason = "a call has at least one key")]
     pub fn len(&self) -> usize {
-        match self {
-            Self::One(_) => 1,
-            Self::Many(keys) => keys.len(),
-        }
+        self.as_slice().len()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &str> {
-        let (one, many): (Option<&str>, &[Box<str>]) = match self {
-            Self::One(key) => (Some(key), &[]),
-            Self::Many(keys) => (None, keys),
-        };
-        one.into_iter().chain(many.iter().map(AsRef::as_ref))
+        self.as_slice().iter().map(AsRef::as_ref)
     }
 
-    /// Like [`Self::iter`], but yields owned strings. This allocates only if there are several keys.
+    /// Like [`Self::iter`], but yields owned strings, without allocating.
     pub fn iter_arcs(&self) -> impl Iterator<Item = Arc<str>> {
-        let (one, many): (Option<&Arc<str>>, &[Box<str>]) = match self {
-            Self::One(key) => (Some(key), &[]),
-            Self::Many(keys) => (None, keys),
-        };
-        one.into_iter().cloned().chain(many.iter().map(|key| Arc::from(&**key)))
+        self.as_slice().iter().cloned()
     }
 
     /// The key with this index in [`Self::iter`].
     pub(crate) fn get(&self, index: usize) -> Arc<str> {
-        match self {
-            Self::One(key) => key.clone(),
-            Self::Many(keys) => Arc::from(&*keys[index]),
-        }
+        self.as_slice()[index].clone()
     }
 
     /// The keys in this mask, which must not be empty.
@@ -104,9 +97,8 @@ impl Keys {
 
     /// The first `count` keys, and the others.
     pub(crate) fn split_at(&self, count: usize) -> (Self, Self) {
-        let mut first: Vec<Box<str>> = self.iter().map(Box::from).collect();
-        let others = first.split_off(count);
-        (Self::many(first), Self::many(others))
+        let (first, others) = self.as_slice().split_at(count);
+        (Self::many(first.to_vec()), Self::many(others.to_vec()))
     }
 
     /// The set of all of these keys.
@@ -202,7 +194,7 @@ mod tests {
 
     #[test]
     fn keys_are_sorted_by_bytes_and_deduplicated() {
-        let keys = Keys::many(["z", "é", "a", "z"].map(Box::from).to_vec());
+        let keys = Keys::many(["z", "é", "a", "z"].map(Arc::from).to_vec());
         assert_eq!(keys.iter().collect::<Vec<_>>(), ["a", "z", "é"]);
         assert_eq!(keys.mask(), KeyMask::from_bits(0b111));
     }

@@ -55,6 +55,11 @@ pub struct PermitMask(u128);
 const _: () = assert!(MAX_PERMITS <= u128::BITS as usize);
 
 impl PermitMask {
+    /// The permits of a semaphore with this limit, which is at least 1.
+    pub(crate) fn below(limit: usize) -> Self {
+        Self(u128::MAX >> (u128::BITS as usize - limit))
+    }
+
     /// The permits in ascending order.
     pub(crate) fn iter(self) -> impl Iterator<Item = usize> + Clone {
         let mut rest = self.0;
@@ -77,10 +82,24 @@ impl PermitMask {
         self.0 |= 1 << permit;
     }
 
-    pub(crate) fn pop_first(&mut self) -> Option<usize> {
-        let permit = self.iter().next()?;
+    pub(crate) fn remove(&mut self, permit: usize) {
         self.0 &= !(1 << permit);
-        Some(permit)
+    }
+
+    pub(crate) fn contains(self, permit: usize) -> bool {
+        self.0 >> permit & 1 == 1
+    }
+
+    pub(crate) fn pop_first(&mut self) -> Option<usize> {
+        self.iter().next().inspect(|permit| self.remove(*permit))
+    }
+}
+
+impl core::ops::Sub for PermitMask {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
     }
 }
 

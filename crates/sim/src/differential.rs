@@ -379,7 +379,7 @@ impl ServerPair {
             && matches!(command, Command::RecordTokens { .. } | Command::Repair { .. } | Command::RaiseFence);
 
         if rng.below(4) == 0 && !needs_single_key {
-            Keys::many(KEYS[..rng.between(2, 3) as usize].iter().map(|key| Box::from(*key)).collect())
+            Keys::many(KEYS[..rng.between(2, 3) as usize].iter().map(|key| (*key).into()).collect())
         } else {
             Keys::one(rng.pick(&KEYS))
         }

@@ -358,15 +358,15 @@ impl MembershipTracker {
         self.partial_write_due.remove(node);
 
         let is_full_write = self.full_write_due.remove(node);
-        let keys: Vec<Box<str>> = if is_full_write {
+        let keys: Vec<Arc<str>> = if is_full_write {
             *own = own.with_servers(voters.iter().map(|voter| voter.run_id_prefix));
             own.are_trusted = voters.iter().all(|voter| voter.is_trusted);
             self.last_full_write_at = Some(now);
             self.was_active = false;
             progress.last_full_write_at = Some(now);
-            self.keys.keys().map(|key| Box::from(&**key)).collect()
+            self.keys.keys().cloned().collect()
         } else {
-            new_keys.iter().map(|key| Box::from(&**key)).collect()
+            new_keys.into_iter().collect()
         };
         if keys.is_empty() {
             return None;

@@ -32,7 +32,7 @@ pub(crate) fn config(node_count: usize) -> Config {
 }
 
 /// An exclusive call without renewal. It waits for 6.55 s, with a backoff that grows from 50 ms to 1 s.
-pub(super) fn params(key: &str, ttl: Duration) -> AcquireParams {
+pub(crate) fn params(key: &str, ttl: Duration) -> AcquireParams {
     let retry = RetryPolicy::new(ms(6550), ms(50), ms(1000));
     AcquireParams::new(Keys::one(key), ttl, false, retry)
 }
@@ -50,7 +50,7 @@ pub(super) fn long_wait(key: &str) -> AcquireParams {
 
 /// Like [`long_wait`], for one lock on several keys.
 pub(super) fn multi_key(keys: &[&str]) -> AcquireParams {
-    AcquireParams { keys: Keys::many(keys.iter().map(|key| Box::from(*key)).collect()), ..long_wait("k") }
+    AcquireParams { keys: Keys::many(keys.iter().map(|key| (*key).into()).collect()), ..long_wait("k") }
 }
 
 /// A deterministic [`Platform`]: the SplitMix64 generator, and a wall clock that the test sets.

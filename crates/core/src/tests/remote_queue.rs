@@ -429,7 +429,7 @@ fn the_queue_moves_if_its_node_goes_down() {
 fn processes_with_many_calls_for_the_same_keys_alternate() {
     for keys in [vec!["a"], vec!["a", "b", "c"]] {
         let mut processes = Processes::new(2);
-        let keys = Keys::many(keys.into_iter().map(Box::from).collect());
+        let keys = Keys::many(keys.into_iter().map(Into::into).collect());
         for _ in 0..200 {
             processes.acquire(0, AcquireParams { keys: keys.clone(), ..long_wait("a") });
             processes.acquire(1, AcquireParams { keys: keys.clone(), ..long_wait("a") });

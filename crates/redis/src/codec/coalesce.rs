@@ -303,7 +303,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_shared_acquire_names_the_intent_lock_of_each_key_that_it_may_not_bypass() {
-        let keys = Keys::many(["a", "b", "c"].map(Box::from).into());
+        let keys = Keys::many(["a", "b", "c"].map(Into::into).into());
         let acquire = Request {
             queue_action: QueueAction::BypassIntent(KeyMask::from_bits(0b010)),
             ..request(Command::Shared(SharedCommand::Acquire { ttl_ms: 70 }), keys)

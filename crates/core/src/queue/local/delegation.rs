@@ -160,7 +160,7 @@ impl LocalQueues {
     pub(crate) fn take_spare_permit(&mut self, handle: &QueueHandle) -> Option<usize> {
         let LocalQueue { delegations, permits, .. } = &mut self.queues[delegation_queue(handle)?];
         let spare_permits = &mut delegations.get_mut(&handle.mode)?.spare_permits;
-        core::iter::from_fn(|| spare_permits.pop_first()).find(|permit| permits[*permit].owner.is_none())
+        core::iter::from_fn(|| spare_permits.pop_first()).find(|permit| !permits.used().contains(*permit))
     }
 
     fn delegation(&self, handle: &QueueHandle) -> Option<&Delegation> {

@@ -3,9 +3,8 @@
 use core::ops::RangeBounds;
 
 use super::order::WaiterOrder;
-use super::permits::Permit;
 use super::{LocalQueue, QueueHandle};
-use crate::mode::LockMode;
+use crate::mode::{LockMode, PermitMask};
 use crate::prelude::*;
 use crate::slab::SlotId;
 
@@ -53,21 +52,23 @@ impl LocalQueue {
 
     /// The eligible shared waiters, beginning at the arrival number `from`.
     pub(super) fn eligible_shared(&self, from: u64) -> impl DoubleEndedIterator<Item = SlotId> {
-        let can_share = !self.permits[0].is_held;
+        let can_share = !self.permits.held().contains(0);
         can_share.then(|| self.leading_shared(from)).into_iter().flatten()
     }
 
     /// How many of the first `limit` permits this process does not hold.
     pub(super) fn available_permits(&self, limit: usize) -> usize {
-        let is_available =
-            |(index, permit): &(usize, &Permit)| !permit.is_held && (*index > 0 || self.shared_holders.is_empty());
-        self.permits.iter().enumerate().take(limit).filter(is_available).count()
+        let mut available = PermitMask::below(limit) - self.permits.held();
+        if !self.shared_holders.is_empty() {
+            available.remove(0);
+        }
+        available.len()
     }
 
     /// The eligible waiters that want a permit for themselves, that is, exclusive and semaphore waiters. A waiter is
     /// eligible if its limit covers more available permits than there are eligible waiters ahead of it.
     pub(super) fn eligible_non_shared(&self) -> Vec<(WaiterOrder, SlotId)> {
-        let available = if self.waiters.is_empty() { 0 } else { self.available_permits(self.permits.len()) };
+        let available = if self.waiters.is_empty() { 0 } else { self.available_permits(self.largest_limit) };
         if available == 0 {
             return Vec::new();
         }
@@ -82,9 +83,7 @@ impl LocalQueue {
         candidates.sort_unstable_by_key(|(order, _)| order.arrival());
 
         candidates.retain(|(order, _)| {
-            let limit = order.mode().permit_count();
-            let within_limit = if limit < self.permits.len() { self.available_permits(limit) } else { available };
-            let is_eligible = eligible_ahead < within_limit;
+            let is_eligible = eligible_ahead < self.available_permits(order.mode().permit_count());
             eligible_ahead += usize::from(is_eligible);
             is_eligible
         });
@@ -95,7 +94,7 @@ impl LocalQueue {
     /// to count those ahead, without building the list of all eligible waiters.
     pub(super) fn is_eligible(&self, order: WaiterOrder) -> bool {
         if order.mode().is_shared() {
-            return !self.permits[0].is_held
+            return !self.permits.held().contains(0)
                 && self.waiters.contains_key(&order)
                 && self.leading_shared(order.arrival()).next().is_some();
         }

@@ -29,13 +29,13 @@ use self::delegation::Delegation;
 #[cfg(test)]
 pub(crate) use self::eligibility::WAITERS_VISITED;
 use self::order::{ARRIVAL_ORIGIN, WaiterOrder};
-use self::permits::Permit;
+use self::permits::Permits;
 pub use self::permits::parse_permit_key;
 use crate::api::AcquireParams;
 use crate::keys::{KeyMask, Keys};
 use crate::mode::LockMode;
 use crate::prelude::*;
-use crate::queue::sightings::{CallNumber, Evidence, Obstacle, Sightings};
+use crate::queue::sightings::{CallNumber, Evidence, Obstacle};
 use crate::queue::time_slice::TimeSlice;
 use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
@@ -51,11 +51,13 @@ const IDLE_QUEUE_CACHE_LEN: usize = if cfg!(feature = "model-check") { 0 } else 
 /// it waits in the remote queue. Followers stay there too, and exist only while there is a delegate.
 #[derive(Clone, Debug, Default, Hash)]
 struct LocalQueue {
+    key: Arc<str>,
     /// The number of calls that want or hold the key, including non-blocking and suspended calls, which do not wait.
     ref_count: usize,
     waiters: BTreeMap<WaiterOrder, SlotId>,
-    /// As many permits as the largest limit since the queue was last unused, and always at least one.
-    permits: Vec<Permit>,
+    /// The most permits that a call has had to choose from since the queue was last unused, and always at least one.
+    largest_limit: usize,
+    permits: Permits,
     time_slice: TimeSlice,
     /// The calls that hold permit 0 in shared mode.
     shared_holders: BTreeSet<SlotId>,
@@ -71,11 +73,12 @@ impl LocalQueue {
     /// The call that all others wait for: a holder, or else the delegate, or else a call that has reserved a permit,
     /// or else the head.
     fn foremost_call(&self) -> Option<SlotId> {
-        let holder = self.permits.iter().find(|permit| permit.is_held).and_then(|permit| permit.owner);
-        holder
+        self.permits
+            .holders()
+            .next()
             .or_else(|| self.shared_holders.first().copied())
             .or_else(|| self.delegations.values().next().map(|delegation| delegation.delegate))
-            .or_else(|| self.permits.iter().find_map(|permit| permit.owner))
+            .or_else(|| self.permits.owner(self.permits.used().iter().next()?))
             .or_else(|| self.head(0).map(|(_, call)| call))
     }
 }
@@ -155,12 +158,13 @@ impl LocalQueues {
                     self.queues.len() - 1
                 });
                 debug_assert_eq!(self.queues[id].ref_count, 0, "a queue in use must not be reused for another key");
-                self.queues[id] = LocalQueue { permits: vec![Permit::new(key.clone())], ..LocalQueue::default() };
+                self.queues[id] = LocalQueue { key: key.clone(), ..LocalQueue::default() };
                 id
             });
 
-            self.queues[id].ref_count += 1;
-            self.queues[id].grow_permits(mode.permit_count());
+            let queue = &mut self.queues[id];
+            queue.ref_count += 1;
+            queue.largest_limit = queue.largest_limit.max(mode.permit_count());
             id
         };
 
@@ -182,8 +186,8 @@ impl LocalQueues {
 
         debug_assert!(queue.waiters.is_empty(), "every waiter has a reference to its queue");
         queue.failed_round = None;
-        queue.permits.truncate(1);
-        queue.permits[0].sightings = Sightings::default();
+        queue.largest_limit = 1;
+        queue.permits = Permits::default();
         if core::mem::replace(&mut queue.is_listed_idle, true) {
             return;
         }
@@ -194,7 +198,7 @@ impl LocalQueues {
         {
             self.queues[oldest].is_listed_idle = false;
             if self.queues[oldest].ref_count == 0 {
-                self.id_by_key.remove(&self.queues[oldest].permits[0].key);
+                self.id_by_key.remove(&self.queues[oldest].key);
                 self.free_ids.push(oldest);
             }
         }
@@ -302,9 +306,7 @@ impl LocalQueues {
             } else {
                 // The permit may still have a holder if some program has deleted its key on the nodes. From now on,
                 // only the later holder counts.
-                let permit = &mut queue.permits[handle.permit];
-                permit.owner = Some(call);
-                permit.is_held = true;
+                queue.permits.hold(handle.permit, call);
             }
             update_time_slice(&mut queue.time_slice);
             queue.failed_round = None;
@@ -321,8 +323,9 @@ impl LocalQueues {
             return handle.ids().all(|id| self.queues[id].shared_holders.contains(&call));
         }
 
-        let is_holder = |permit: &Permit| permit.is_held && permit.owner == Some(call);
-        handle.ids().all(|id| is_holder(&self.queues[id].permits[handle.permit]))
+        let is_holder =
+            |permits: &Permits| permits.held().contains(handle.permit) && permits.owner(handle.permit) == Some(call);
+        handle.ids().all(|id| is_holder(&self.queues[id].permits))
     }
 
     /// The waiter to which the holder with this handle could hand its lock over, provided that it wants the same keys.
@@ -356,7 +359,7 @@ impl LocalQueues {
     pub(crate) fn on_released(&mut self, holder: SlotId, handle: &QueueHandle, runnable: &mut Vec<SlotId>) {
         for id in handle.ids() {
             let queue = &mut self.queues[id];
-            queue.permits[handle.permit].sightings.record(
+            queue.permits.sightings_mut(handle.permit).record(
                 Evidence::Holder,
                 Obstacle::of_holder(handle.mode),
                 self.last_call,
@@ -395,9 +398,9 @@ impl LocalQueues {
         let for_exclusive = if shared == Some(true) { None } else { queue };
         let for_shared = if shared == Some(false) { None } else { queue };
 
-        let permits = for_exclusive.into_iter().flat_map(|queue| &queue.permits);
+        let holders = for_exclusive.into_iter().flat_map(|queue| queue.permits.holders());
         let shared_holders = for_shared.into_iter().flat_map(|queue| &queue.shared_holders);
-        permits.filter(|permit| permit.is_held).filter_map(|permit| permit.owner).chain(shared_holders.copied())
+        holders.chain(shared_holders.copied())
     }
 
     /// The number of queues in use.

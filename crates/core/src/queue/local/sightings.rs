@@ -1,6 +1,5 @@
 //! The [sightings](crate::queue::sightings) of a call's keys, from which `acquire/verdict.rs` concludes that one is busy.
 
-use super::permits::Permit;
 use super::{LocalQueue, LocalQueues, QueueHandle};
 use crate::queue::sightings::{CallNumber, Evidence, Sightings};
 use crate::time::Instant;
@@ -9,12 +8,14 @@ impl LocalQueue {
     /// Whether the permit has been seen held since the call with this `handle` began, by a lock that is in its way.
     fn has_seen_held(&self, permit: usize, handle: &QueueHandle, evidence: &[Evidence]) -> bool {
         let is_reader = handle.mode.is_shared();
-        let Permit { is_held, sightings, .. } = &self.permits[permit];
         let has_local_readers = permit == 0 && !self.shared_holders.is_empty();
+        let has_evidence = |sightings: &Sightings| {
+            evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, handle.mode))
+        };
 
-        *is_held
+        self.permits.held().contains(permit)
             || (has_local_readers && !is_reader)
-            || evidence.iter().any(|evidence| sightings.has(*evidence, handle.number, handle.mode))
+            || self.permits.sightings(permit).is_some_and(has_evidence)
     }
 }
 
@@ -31,7 +32,7 @@ impl LocalQueues {
     /// The sightings of a permit of the call's key with this index.
     pub(crate) fn sightings_mut(&mut self, handle: &QueueHandle, key: usize, permit: usize) -> &mut Sightings {
         let id = handle.ids().nth(key).expect("a call has a queue for each of its keys");
-        &mut self.queues[id].permits[permit].sightings
+        self.queues[id].permits.sightings_mut(permit)
     }
 
     /// Whether one of the call's keys has been seen held since the call began. For a semaphore, that takes every permit.
@@ -48,8 +49,8 @@ impl LocalQueues {
 
     /// The sightings of all keys and permits of the call.
     pub(crate) fn sightings(&self, handle: &QueueHandle) -> impl Iterator<Item = &Sightings> {
-        let permits = handle.ids().flat_map(|id| &self.queues[id].permits[..handle.mode.permit_count()]);
-        permits.map(|permit| &permit.sightings)
+        let permits = || 0..handle.mode.permit_count();
+        handle.ids().flat_map(move |id| permits().filter_map(move |permit| self.queues[id].permits.sightings(permit)))
     }
 
     /// Until when an attempt is pointless, because [minority locks stay](Sightings::next_look_at) on one of the call's
@@ -61,7 +62,7 @@ impl LocalQueues {
                 .filter(|permit| !queue.has_seen_held(*permit, handle, &[Evidence::Holder]));
 
             // `None` sorts first, so a permit without such a lock prevails.
-            open_permits.map(|permit| queue.permits[permit].sightings.next_look_at(handle.mode)).min().flatten()
+            open_permits.map(|permit| queue.permits.sightings(permit)?.next_look_at(handle.mode)).min().flatten()
         };
         handle.ids().filter_map(for_key).max()
     }

@@ -38,6 +38,6 @@ impl LocalQueues {
     /// Whether the nodes have granted the key to this process after `since`. Always false for a semaphore.
     pub(crate) fn acquired_since(&self, key: &str, since: Instant) -> bool {
         let queue = self.id_by_key.get(key).map(|id| &self.queues[*id]);
-        queue.is_some_and(|queue| queue.permits.len() == 1 && queue.time_slice.granted_at.is_some_and(|at| at > since))
+        queue.is_some_and(|queue| queue.largest_limit == 1 && queue.time_slice.granted_at.is_some_and(|at| at > since))
     }
 }
