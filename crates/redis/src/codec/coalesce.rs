@@ -1,7 +1,7 @@
 //! Coalesces adjacent requests into one eval, and chooses how each group of requests is encoded.
 //!
 //! Starting a script costs the server more than the script's work for one key. Under load, a batch has long runs of
-//! releases or extensions, so serving each run with one `EVALSHA` saves much of that cost.
+//! releases, extensions or arrays of keys, so serving each run with one `EVALSHA` saves much of that cost.
 //!
 //! A *group* is either a single request, or a run of requests that one eval serves. It is decoded as a whole, and
 //! resent as a whole if necessary.
@@ -130,7 +130,7 @@ fn can_coalesce(first: &Request, other: &Request, mode: SendMode) -> bool {
             is_alike && first.keys == other.keys && first.keys.single().is_some() && first.unless_marked.is_none()
         }
         // These scripts serve only one lock.
-        Operation::AcquireKeys | Operation::AcquireAllShared | Operation::Swap | Operation::StoreTicket => false,
+        Operation::AcquireAllShared | Operation::Swap | Operation::StoreTicket => false,
         Operation::AcquireFenced => is_alike && [first.scope, other.scope] == [Scope::EachKey; 2],
         _ => is_alike,
     }
@@ -146,7 +146,7 @@ fn encode_group(group: &[Request], mode: SendMode, process_name: &str, pipeline:
         group.iter().flat_map(|request| request.keys.iter().map(move |key| RequestKey { request, key })).collect();
     for keys in keys.chunks(operation.keys_per_eval(group, mode)) {
         pipeline.add_command(match operation {
-            Operation::AcquireKeys => command::encode_acquire_keys(&group[0], mode, process_name),
+            Operation::AcquireKeys => command::encode_acquire_keys(group, mode, process_name),
             Operation::AcquireAllShared => command::encode_acquire_all_shared(&group[0], mode, process_name),
             Operation::AcquireFenced => fencing::encode_acquire(keys, mode, process_name),
             Operation::Swap => fencing::encode_swap(keys[0], mode, process_name),
@@ -243,6 +243,26 @@ pub(super) mod tests {
     fn a_plain_acquire_has_a_value_for_each_key() {
         let keys = Keys::many(vec!["a".into(), "b".into(), "c".into()]);
         assert_eq!(value_count(&[request(ACQUIRE, keys)], BY_HASH), 3);
+    }
+
+    #[test]
+    fn arrays_of_keys_share_an_eval_and_keep_their_own_scope() {
+        let array =
+            |scope, keys: [&str; 2]| Request { scope, ..request(ACQUIRE, Keys::many(keys.map(Into::into).into())) };
+        let group = [array(Scope::AllOrNone, ["a", "b"]), array(Scope::UpToRefusal, ["b", "c"])];
+        let id = "0".repeat(32);
+
+        let args = ["4", "a", "b", "b", "c", "2", &id, "5000", "all", "2", &id, "5000", "", ""];
+        assert_eq!(encode_to_args(&group, BY_HASH)[2..], args);
+        assert_eq!(value_count(&group, SendMode { unbatched: true, ..BY_HASH }), 4);
+    }
+
+    #[test]
+    fn a_release_names_the_value_of_an_array_once() {
+        let group =
+            [Keys::many(vec!["a".into(), "b".into()]), Keys::one("c")].map(|keys| request(Command::Release, keys));
+        let id = "0".repeat(32);
+        assert_eq!(encode_to_args(&group, BY_HASH)[2..], ["3", "a", "b", "c", "3", &id, "", &id, ""]);
     }
 
     #[test]

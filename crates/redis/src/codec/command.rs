@@ -37,7 +37,7 @@ pub(super) fn effective_scope(request: &Request, mode: SendMode) -> Scope {
     if mode.unbatched { Scope::EachKey } else { request.scope }
 }
 
-/// The last argument of the scripts that acquire exclusive keys. `None` adds no argument.
+/// The argument that tells the scripts for exclusive keys to take all keys or none. `None` adds no argument.
 pub(super) fn scope_arg(request: &Request, mode: SendMode) -> Option<&'static str> {
     (effective_scope(request, mode) == Scope::AllOrNone).then_some("all")
 }
@@ -76,15 +76,24 @@ pub(super) fn encode(request: &Request, mode: SendMode, process_name: &str, pipe
 }
 
 /// Encodes one eval of `acquire_keys.lua`.
-pub(super) fn encode_acquire_keys(request: &Request, mode: SendMode, process_name: &str) -> Cmd {
-    let Command::Acquire { ttl_ms } = request.command else { unreachable!("{:?} acquires no keys", request.command) };
-    let capacity = request.keys.iter().map(str::len).sum::<usize>() + process_name.len() + 128;
-    let mut cmd = ACQUIRE_KEYS.eval(mode, request.keys.len(), capacity);
+pub(super) fn encode_acquire_keys(requests: &[Request], mode: SendMode, process_name: &str) -> Cmd {
+    let keys = || requests.iter().flat_map(|request| request.keys.iter());
+    let capacity = keys().map(str::len).sum::<usize>() + requests.len() * (process_name.len() + 64) + 64;
+    let mut cmd = ACQUIRE_KEYS.eval(mode, keys().count(), capacity);
 
-    for key in request.keys.iter() {
+    // KEYS
+    for key in keys() {
         cmd.arg(key);
     }
-    cmd.arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms).arg(scope_arg(request, mode));
+
+    // ARGV
+    for request in requests {
+        let Command::Acquire { ttl_ms } = request.command else {
+            unreachable!("{:?} acquires no keys", request.command)
+        };
+        cmd.arg(request.keys.len()).arg(LockValue { id: request.id, process_name, shared: false }).arg(ttl_ms);
+        cmd.arg(scope_arg(request, mode).unwrap_or_default());
+    }
     cmd
 }
 
@@ -157,8 +166,11 @@ pub(super) fn encode_release(locks: &[RequestKey<'_>], mode: SendMode, process_n
 
     // ARGV. Indexes are counted from 1, as in Lua.
     cmd.arg(locks.len());
-    for lock in locks {
-        cmd.arg(LockValue { id: lock.request.id, process_name, shared: false });
+    for keys in locks.chunk_by(|lock, next| std::ptr::eq(lock.request, next.request)) {
+        cmd.arg(LockValue { id: keys[0].request.id, process_name, shared: false });
+        for _ in &keys[1..] {
+            cmd.arg("");
+        }
     }
     for (index, lock) in (1..).zip(locks) {
         if let Some(waiter) = effective_queue_action(lock.request, mode).waiter_to_dequeue() {

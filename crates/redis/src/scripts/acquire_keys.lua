@@ -1,24 +1,32 @@
--- Acquires the keys of one exclusive lock, up to the first that is taken, or only if none is.
+-- For each of several exclusive locks: acquires its keys up to the first that is taken, or only if none is.
 --
--- KEYS   the keys, in their order
--- ARGV   the lock's value; the TTL in ms; optionally "all", to take all keys or none
+-- KEYS   for each lock: its keys, in their order
+-- ARGV   for each lock: the number of its keys; its value; the TTL in ms; "all" to take all keys or none, or else ""
 -- Reply  1 if every key was acquired; otherwise an array with one entry for each key:
 --        1   acquired
 --        0   the key is taken
 --        -3  the key is free, but was skipped
 
-local taken_count = redis.call('EXISTS', unpack(KEYS))
-local is_free, replies = taken_count == 0, {}
-local is_taking = is_free or ARGV[3] ~= 'all'
+local call, keys, args = redis.call, KEYS, ARGV
+local replies, are_all_free, last = {}, true, 0
 
-for i, key in ipairs(KEYS) do
-  if taken_count > 0 and redis.call('EXISTS', key) == 1 then
-    replies[i], is_taking, taken_count = 0, false, taken_count - 1
-  elseif is_taking then
-    redis.call('SET', key, ARGV[1], 'PX', ARGV[2])
-    replies[i] = 1
-  else
-    replies[i] = -3
+for lock = 1, #args, 4 do
+  local first, value, ttl = last + 1, args[lock + 1], args[lock + 2]
+  last = last + args[lock]
+
+  local taken_count = call('EXISTS', unpack(keys, first, last))
+  local is_taking = taken_count == 0 or args[lock + 3] ~= 'all'
+  are_all_free = are_all_free and taken_count == 0
+
+  for i = first, last do
+    if taken_count > 0 and call('EXISTS', keys[i]) == 1 then
+      replies[i], is_taking, taken_count = 0, false, taken_count - 1
+    elseif is_taking then
+      call('SET', keys[i], value, 'PX', ttl)
+      replies[i] = 1
+    else
+      replies[i] = -3
+    end
   end
 end
-return is_free and 1 or replies
+return are_all_free and 1 or replies

@@ -1,7 +1,7 @@
 -- Releases exclusive locks, which may have different holders, and notifies the next waiters.
 --
 -- KEYS   the locks; then the queue of each lock, if waiters are to be notified
--- ARGV   the number of locks; the value of each lock;
+-- ARGV   the number of locks; the value of each lock, or "" if that is the value of the lock before it;
 --        then for each holder that is still enqueued: the index of its lock, and its waiter id
 -- Reply  1 if every key had its value and nobody was notified; otherwise an array with one entry for each lock:
 --        1            the key had that value, and is deleted
@@ -12,16 +12,18 @@ local keys, args = KEYS, ARGV
 local lock_count = tonumber(args[1])
 
 -- Each value is replaced by the reply for its lock, which saves a second table.
-local replies, held = read_locks(lock_count), {}
+local replies, held, held_count, value = read_locks(lock_count), {}, 0, nil
 for i = 1, lock_count do
-  if replies[i] == args[i + 1] then
-    held[#held + 1] = keys[i]
+  value = args[i + 1] == '' and value or args[i + 1]
+  if replies[i] == value then
+    held_count = held_count + 1
+    held[held_count] = keys[i]
     replies[i] = 1
   else
     replies[i] = 0
   end
 end
-if #held > 0 then
+if held_count > 0 then
   redis.call('DEL', unpack(held))
 end
 
@@ -39,4 +41,4 @@ if lock_count < #keys and redis.pcall('EXISTS', unpack(keys, lock_count + 1)) ~=
     end
   end
 end
-return #held == lock_count and not has_notified and 1 or replies
+return held_count == lock_count and not has_notified and 1 or replies
