@@ -1,6 +1,7 @@
 // Measures how long it takes until each of many callers has held the same lock.
 
-import { mapValues, medians, showProgress, takeTurns } from './measurements.mjs'
+import { mapValues, medians, takeTurns } from './measurements.mjs'
+import { showProgress } from './output.mjs'
 import { now, overlaps, withProcesses } from './processes.mjs'
 
 /** @returns {Promise<Map<string, { seconds: number, refused: number }>>} medians. `refused` callers had to ask again */

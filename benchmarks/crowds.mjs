@@ -7,18 +7,9 @@ import { Cluster } from '../testbed/cluster.js'
 import { CLIENT_FILE, PEER, TTL_MS } from './crowds-client.mjs'
 import { startProcess } from './forked.mjs'
 import { OURS, titleOf } from './libraries.mjs'
-import {
-  AGAINST_BEST,
-  compareWithBest,
-  cpuSecondsOf,
-  showProgress,
-  sum,
-  takeTurns,
-  textTable,
-  thousands,
-  withQuartiles,
-} from './measurements.mjs'
+import { AGAINST_BEST, compareWithBest, cpuSecondsOf, sum, takeTurns, withQuartiles } from './measurements.mjs'
 import { delayNetwork } from './network.mjs'
+import { showProgress, textTable, thousands } from './output.mjs'
 import { now, overlaps } from './processes.mjs'
 import { describeMachine, describeRun, tableOf, writeSection } from './results.mjs'
 

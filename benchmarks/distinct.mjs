@@ -4,7 +4,8 @@
 import { fileURLToPath } from 'node:url'
 import { serveTasks, startProcess } from './forked.mjs'
 import { openLibrary } from './libraries.mjs'
-import { showProgress, takeTurns, thousands } from './measurements.mjs'
+import { takeTurns } from './measurements.mjs'
+import { showProgress, thousands } from './output.mjs'
 
 const FILE = fileURLToPath(import.meta.url)
 const TTL = 10_000

@@ -1,4 +1,4 @@
-// Figures of the servers, medians, numbers and tables for people.
+// Takes turns, reads the figures of the servers, and summarises the rounds.
 
 export function median(values) {
   const sorted = values.toSorted((a, b) => a - b)
@@ -70,18 +70,3 @@ export const mapValues = (map, change) => new Map([...map].map(([key, value]) =>
 /** The median of each figure. */
 export const medians = (windows) =>
   Object.fromEntries(Object.keys(windows[0]).map((name) => [name, median(windows.map((window) => window[name]))]))
-
-export const thousands = (value) => Math.round(value).toLocaleString('en-US')
-
-/** A terminal keeps only the latest line. Other outputs keep all of them. */
-export function showProgress(line) {
-  process.stderr.write(process.stderr.isTTY ? `\r\x1b[K${line}` : `${line}\n`)
-}
-
-export function textTable(rows) {
-  const widths = rows[0].map((_, column) => Math.max(...rows.map((row) => row[column].length)))
-  return rows
-    .map((row) => row.map((cell, column) => (column ? cell.padStart(widths[column]) : cell.padEnd(widths[column]))))
-    .map((cells) => cells.join('  ').trimEnd())
-    .join('\n')
-}

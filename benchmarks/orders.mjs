@@ -8,18 +8,8 @@ import { RedisServer } from '../testbed/redis-server.js'
 import { withTimeout } from '../testbed/wait.js'
 import { startProcess } from './forked.mjs'
 import { NO_LOCK, OURS, titleOf } from './libraries.mjs'
-import {
-  AGAINST_BEST,
-  compareWithBest,
-  median,
-  percentile,
-  showProgress,
-  sum,
-  takeTurns,
-  textTable,
-  thousands,
-  withQuartiles,
-} from './measurements.mjs'
+import { AGAINST_BEST, compareWithBest, median, percentile, sum, takeTurns, withQuartiles } from './measurements.mjs'
+import { showProgress, textTable, thousands } from './output.mjs'
 import { describeMachine, describeRun, tableOf, writeReadme, writeSection } from './results.mjs'
 
 const HEADING = 'Orders through NestJS'

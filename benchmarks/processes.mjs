@@ -8,7 +8,8 @@ import { parseArgs } from 'node:util'
 import { Cluster } from '../testbed/cluster.js'
 import { serveTasks, startProcess } from './forked.mjs'
 import { openLibrary } from './libraries.mjs'
-import { infoOf, mapValues, medians, takeTurns, textTable, thousands } from './measurements.mjs'
+import { infoOf, mapValues, medians, takeTurns } from './measurements.mjs'
+import { textTable, thousands } from './output.mjs'
 
 const FILE = fileURLToPath(import.meta.url)
 const SETTLE_MS = 1000

@@ -7,7 +7,8 @@
 import { startRedisCluster } from '../testbed/redis-cluster.js'
 import { writeShardChart } from './chart.mjs'
 import { startProcess } from './forked.mjs'
-import { cpuSecondsOf, figureOf, infoOf, mapValues, medians, showProgress, sum, textTable } from './measurements.mjs'
+import { cpuSecondsOf, figureOf, infoOf, mapValues, medians, sum } from './measurements.mjs'
+import { showProgress, textTable } from './output.mjs'
 import { describeMachine, describeRun, tableOf, writeSection } from './results.mjs'
 import { CLIENT_FILE, clients, PEER, SHARDED } from './shard-client.mjs'
 
