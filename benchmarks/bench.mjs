@@ -5,6 +5,7 @@
 import { parseArgs } from 'node:util'
 import { benchCrowds } from './crowds.mjs'
 import { benchOrders } from './orders.mjs'
+import { waitForQuietMachine } from './quiet.mjs'
 import { benchQuorum } from './quorum.mjs'
 import { benchShards } from './shards.mjs'
 
@@ -21,5 +22,8 @@ if (unknown !== undefined) {
   process.exit(2)
 }
 
-for (const name of positionals.length > 0 ? positionals : known) await sections[name]({ isQuick: values.quick })
+for (const name of positionals.length > 0 ? positionals : known) {
+  if (!values.quick) await waitForQuietMachine()
+  await sections[name]({ isQuick: values.quick })
+}
 process.exit()
