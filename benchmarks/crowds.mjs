@@ -7,7 +7,7 @@ import { Cluster } from '../testbed/cluster.js'
 import { CLIENT_FILE, PEER, TTL_MS } from './crowds-client.mjs'
 import { startProcess } from './forked.mjs'
 import { OURS, titleOf } from './libraries.mjs'
-import { AGAINST_BEST, compareWithBest, cpuSecondsOf, sum, takeTurns, withQuartiles } from './measurements.mjs'
+import { AGAINST_BEST, compareWithBest, readCpuSeconds, takeTurns, withQuartiles } from './measurements.mjs'
 import { delayNetwork } from './network.mjs'
 import { showProgress, textTable, thousands } from './output.mjs'
 import { now, overlaps } from './processes.mjs'
@@ -140,8 +140,8 @@ function measureSemaphores(cluster, { rounds, warmUpMs, semaphore: timing }) {
 async function measureSemaphore(runEverywhere, cluster, semaphore, { leadMs, windowMs }) {
   const readCpuAfter = async (delayMs) => {
     await sleep(delayMs)
-    const infos = await cluster.all('INFO', 'cpu')
-    return { at: now(), seconds: sum(infos.map(cpuSecondsOf)) }
+    const seconds = await readCpuSeconds(cluster)
+    return { at: now(), seconds }
   }
   const [spans, before, after] = await Promise.all([
     runEverywhere('share', { ...semaphore, until: now() + leadMs + windowMs }),
@@ -227,15 +227,7 @@ const describeSemaphore = ({ permits, workMs }) => `${permits} permits, ${workMs
  */
 function compareFigure(title, windows, name) {
   const [ours, theirs] = CONTENDERS.map((id) => windows.get(id).map((figures) => figures[name]))
-  // An overloaded library may grant nothing in a whole window, which leaves nothing to divide by.
-  const hasRatio = [...ours, ...theirs].every(Number.isFinite) && !theirs.includes(0)
-
-  return [
-    title,
-    withQuartiles(ours, thousands),
-    withQuartiles(theirs, thousands),
-    hasRatio ? compareWithBest(ours, [theirs]) : 'no ratio',
-  ]
+  return [title, withQuartiles(ours, thousands), withQuartiles(theirs, thousands), compareWithBest(ours, [theirs])]
 }
 
 /** @param {{ tables: string[][][], machine: object, settings: Settings, roundTripMs: number }} run */

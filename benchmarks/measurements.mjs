@@ -22,6 +22,9 @@ export function withQuartiles(values, format) {
 export function compareWithBest(rates, rivals) {
   const [best] = rivals.toSorted((a, b) => median(b) - median(a))
   const ratios = rates.map((rate, round) => Number((rate / best[round]).toFixed(2)))
+  // An overloaded library may grant nothing in a whole window, which leaves nothing to divide by.
+  if (![...ratios, ...best].every(Number.isFinite)) return 'no ratio'
+
   const isTie = percentile(ratios, 25) <= 1 && percentile(ratios, 75) >= 1
 
   return withQuartiles(ratios, (ratio) => ratio.toFixed(2)) + (isTie ? ', a tie' : '')
@@ -58,6 +61,16 @@ export const figureOf = (info, name) => Number(info.match(new RegExp(`^${name}:(
  * @returns {number}
  */
 export const cpuSecondsOf = (info) => figureOf(info, 'used_cpu_sys') + figureOf(info, 'used_cpu_user')
+
+/**
+ * The CPU time that all servers together have used since they started, in seconds.
+ * @param {import('../testbed/cluster.js').Cluster} cluster
+ * @returns {Promise<number>}
+ */
+export async function readCpuSeconds(cluster) {
+  const infos = await cluster.all('INFO', 'cpu')
+  return sum(infos.map(cpuSecondsOf))
+}
 
 /** The sum of a figure of `INFO` over all servers. */
 export async function infoOf(cluster, name) {

@@ -150,10 +150,21 @@ function figuresOf({ commands, windows, elapsedMs, kind, callers }) {
   }
 }
 
-/** How many calls held the lock before the last one had ended. */
+/**
+ * How many calls held the lock before an earlier one had ended. Shared calls may overlap each other.
+ * @param {{ from: number, until: number, isShared?: boolean }[]} spans
+ * @returns {number}
+ */
 export function overlaps(spans) {
-  const sorted = spans.toSorted((a, b) => a.from - b.from)
-  return sorted.filter(({ from }, i) => from < sorted[i - 1]?.until).length
+  let count = 0
+  let heldUntil = -Infinity
+  let exclusiveUntil = -Infinity
+  for (const { from, until, isShared } of spans.toSorted((a, b) => a.from - b.from)) {
+    if (from < (isShared ? exclusiveUntil : heldUntil)) count++
+    heldUntil = Math.max(heldUntil, until)
+    if (!isShared) exclusiveUntil = Math.max(exclusiveUntil, until)
+  }
+  return count
 }
 
 /**
