@@ -25,5 +25,7 @@ export async function waitForQuietMachine() {
     showProgress(`waiting for the load to fall from ${load.toFixed(2)} to ${quietLoad}`)
     await sleep(POLL_MS)
   }
-  console.warn(`\nThe machine is still busy after ${MAX_WAIT_MS / 1000} s. Measure this section again when it is quiet.`)
+  console.warn(
+    `\nThe machine is still busy after ${MAX_WAIT_MS / 1000} s. Measure this section again when it is quiet.`,
+  )
 }

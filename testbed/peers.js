@@ -2,9 +2,10 @@
 
 // Other lock libraries and third-party tools, in the versions that testbed/packages installs.
 
-const { createRequire } = require('node:module')
+const { createRequire, registerHooks } = require('node:module')
 const fs = require('node:fs')
 const path = require('node:path')
+const { pathToFileURL } = require('node:url')
 
 const FOLDER = path.join(__dirname, 'packages')
 
@@ -25,6 +26,23 @@ const loadPeer = (name) => require(resolveIn('testbed/packages', name))
 
 /** Loads one of the packages that users combine with this one, such as `pg`. */
 const loadTool = (name) => require(resolveTool(name))
+
+/** Loads quorlock-redlock from this clone, where its two dependencies are not installed beside it. */
+function loadDropIn() {
+  const files = { quorlock: require.resolve('..'), bluebird: resolveIn('testbed/packages', 'bluebird') }
+  const hooks = registerHooks({
+    resolve: (name, context, resolveNext) =>
+      Object.hasOwn(files, name)
+        ? { url: pathToFileURL(files[name]).href, shortCircuit: true }
+        : resolveNext(name, context),
+  })
+
+  try {
+    return require('../packages/redlock')
+  } finally {
+    hooks.deregister()
+  }
+}
 
 /** The name and version of the installed package, such as 'redlock 5.0.0-beta.2'. */
 function getPeerVersion(name) {
@@ -61,4 +79,13 @@ function createUniversalAdapters(clients) {
   return clients.map((client) => new IoredisAdapter(client))
 }
 
-module.exports = { peers, loadPeer, loadTool, resolveIn, resolveTool, createUniversalAdapters, getPeerVersion }
+module.exports = {
+  peers,
+  loadDropIn,
+  loadPeer,
+  loadTool,
+  resolveIn,
+  resolveTool,
+  createUniversalAdapters,
+  getPeerVersion,
+}
