@@ -19,16 +19,15 @@ export const WORK_MS = 1
  * @typedef {object} Load
  * @property {'free keys' | 'held keys' | 'contended key'} table where its rows go
  * @property {number} processes for each contender
- * @property {boolean} isPipelined whether ioredis is faster with auto-pipelining
  * @property {(turn: Turn) => Promise<Figures>} measure
  */
 
-const CONTENDED = { table: 'contended key', isPipelined: false, measure: measureContended }
+const CONTENDED = { table: 'contended key', measure: measureContended }
 
 /** @type {Record<string, Load>} */
 export const LOADS = {
-  free: { table: 'free keys', processes: 1, isPipelined: true, measure: measureFree },
-  held: { table: 'held keys', processes: 2, isPipelined: true, measure: measureHeld },
+  free: { table: 'free keys', processes: 1, measure: measureFree },
+  held: { table: 'held keys', processes: 2, measure: measureHeld },
   contended: { ...CONTENDED, processes: CONTENDING_PROCESSES },
   'contended in one process': { ...CONTENDED, processes: 1 },
 }

@@ -14,6 +14,8 @@ import { TTL_MS } from './features.mjs'
 export const RETRY_DELAY_MS = 10
 /** About as long as quorlock waits. */
 const MAX_WAIT_MS = 25_000
+/** With few calls in a process, auto-pipelining makes ioredis slower. With many, it makes it faster. */
+export const MIN_PIPELINED_CALLS = 8
 /** The default of pg. */
 export const POOL_SIZE = 10
 

@@ -6,7 +6,7 @@ import { thousands } from '../output.mjs'
 import { describeRun, tableOf, writeSection } from '../results.mjs'
 import { FEATURES, TTL_MS } from './features.mjs'
 import { CONTENDING_PROCESSES, WORK_MS } from './loads.mjs'
-import { POOL_SIZE, RETRY_DELAY_MS } from './others.mjs'
+import { MIN_PIPELINED_CALLS, POOL_SIZE, RETRY_DELAY_MS } from './others.mjs'
 
 /**
  * @typedef {import('./table.mjs').Contender} Contender
@@ -76,8 +76,9 @@ export function writeResults({ tables, machine, settings }) {
     [
       `- **The rounds:** the figures are medians of ${rounds} windows of ${windowMs} ms, after ${warmUpMs} ms to warm up. Each contender ` +
         'has its own processes, and they take turns in rotating order. Each caller calls again as soon as its call has ended. ' +
-        `The TTL is ${TTL_MS / 1000} s, and there are three Redis servers unless the row says otherwise.`,
-      "- **Free keys:** each caller of one process has its own key, and does no work. The other libraries use ioredis's auto-pipelining.",
+        `The TTL is ${TTL_MS / 1000} s, and there are three Redis servers unless the row says otherwise. The other libraries use ` +
+        `ioredis's auto-pipelining where a process has at least ${MIN_PIPELINED_CALLS} calls in flight, because it makes them faster there.`,
+      '- **Free keys:** each caller of one process has its own key, and does no work.',
       '- **Held keys:** the same, but another process holds the keys, and each call gives up after one attempt. With Postgres, ' +
         `the callers share ${POOL_SIZE} held keys, because each needs a connection.`,
       `- **Contended key:** the callers are spread over ${CONTENDING_PROCESSES} processes, or are in one for *memory*. They want the same key or ` +

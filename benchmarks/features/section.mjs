@@ -9,6 +9,7 @@ import { describeMachine } from '../results.mjs'
 import { CLIENT_FILE } from './client.mjs'
 import { FEATURES } from './features.mjs'
 import { CONTENDING_PROCESSES, LOADS } from './loads.mjs'
+import { MIN_PIPELINED_CALLS } from './others.mjs'
 import { describeRow, toTables, writeResults } from './report.mjs'
 import { COMPARISONS } from './table.mjs'
 
@@ -85,7 +86,7 @@ function pickRows(comparison, { isQuick, pattern }) {
  */
 async function measureComparison({ load, sizes, ours, others }, { cluster, postgresUrl, sharedFleet }, settings) {
   const { rounds, warmUpMs, windowMs } = settings
-  const { table, processes, isPipelined, measure } = LOADS[load]
+  const { table, processes, measure } = LOADS[load]
   const contenders = [...ours, ...others]
   const fleets = new Map()
   for (const contender of contenders) {
@@ -94,6 +95,7 @@ async function measureComparison({ load, sizes, ours, others }, { cluster, postg
 
   const results = []
   for (const size of sizes) {
+    const isPipelined = size.calls / processes >= MIN_PIPELINED_CALLS
     const measureTurn = (contender, durationMs) => {
       const role = { ...contender, nodes: cluster.urls, postgresUrl, isPipelined, limit: size.permits }
       return measure({ fleet: fleets.get(contender), role, size, windowMs: durationMs, cluster })
