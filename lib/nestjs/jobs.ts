@@ -30,9 +30,17 @@ export function validateJobs(container: ModulesContainer): void {
 
   // An alias provides the same object again.
   const providers = [...new Map(listProviders(container).map((it) => [it.instance ?? it, it])).values()]
+  let cronMethodsByName: Map<string | undefined, ScheduledMethod[]> | undefined
 
   for (const provider of providers) {
-    for (const { decorator, where, name, property } of getJobs(provider)) {
+    const jobs = getJobs(provider)
+    if (jobs.length === 0) continue
+
+    // This reads every method of the application, so it is done only once, and only if there is a job.
+    cronMethodsByName ??= Map.groupBy(providers.flatMap(listCronMethods), ({ options }) => options.name)
+    const nestDecorators = findNestDecorators(provider)
+
+    for (const { decorator, where, name, property } of jobs) {
       if (!provider.isDependencyTreeStatic()) {
         const hint = 'Move the job to a class that takes such providers from ModuleRef, with resolve()'
         throw new Error(
@@ -40,17 +48,16 @@ export function validateJobs(container: ModulesContainer): void {
         )
       }
 
-      for (const [keptDecorator, metadataKey] of Object.entries(SCHEDULE_METADATA)) {
-        if (listScheduledMethods(provider, metadataKey).some(({ method }) => method === property)) {
-          const hint = `Remove ${keptDecorator}, or use two methods if you want both schedules`
-          throw new Error(
-            `${decorator} on ${where}: the method also has ${keptDecorator}, which runs it on every instance. ${hint}`,
-          )
-        }
+      const keptDecorator = nestDecorators.get(property)
+      if (keptDecorator !== undefined) {
+        const hint = `Remove ${keptDecorator}, or use two methods if you want both schedules`
+        throw new Error(
+          `${decorator} on ${where}: the method also has ${keptDecorator}, which runs it on every instance. ${hint}`,
+        )
       }
 
       // Before version 12, the scheduler silently drops one of two jobs with one name.
-      const namesakes = providers.flatMap((other) => findCronMethods(other, name))
+      const namesakes = cronMethodsByName.get(name)?.map(describeMethod) ?? []
       if (namesakes.length > 1) {
         const hint = 'Give each job its own name, and provide its class only once'
         throw new Error(`${decorator} on ${where}: the name "${name}" is used by ${namesakes.join(' and ')}. ${hint}`)
@@ -64,26 +71,42 @@ function getJobs(provider: InstanceWrapper): Job[] {
   return getDeclarations(getPrototype(provider)).filter((it): it is Job => it.kind === 'job' && it.isEnabled())
 }
 
-/** Names the methods of a provider that the scheduler registers under this name. */
-function findCronMethods(provider: InstanceWrapper, name: string): string[] {
+/** Maps each method of a provider that has `@Cron` or `@Interval` to the name of that decorator. */
+function findNestDecorators(provider: InstanceWrapper): Map<string | symbol, string> {
+  const entries = Object.entries(SCHEDULE_METADATA).flatMap(([decorator, metadataKey]) =>
+    listScheduledMethods(provider, metadataKey).map(({ method }) => [method, decorator] as const),
+  )
+  return new Map(entries)
+}
+
+interface ScheduledMethod {
+  type: { name: string }
+  method: string
+  options: { name?: string }
+}
+
+function describeMethod({ type, method }: ScheduledMethod): string {
+  const shown = method.replace(TICK_SUFFIX, '')
+  return hasRandomName(type) ? `${shown} of a mixin` : `${type.name}.${shown}`
+}
+
+function listCronMethods(provider: InstanceWrapper): ScheduledMethod[] {
   return listScheduledMethods(provider, SCHEDULE_METADATA['@Cron'])
-    .filter(({ options }) => options.name === name)
-    .map(({ type, method }) => {
-      const shown = method.replace(TICK_SUFFIX, '')
-      return hasRandomName(type) ? `${shown} of a mixin` : `${type.name}.${shown}`
-    })
 }
 
 /**
  * The methods with this metadata of the scheduler, including the ticks of our jobs. Like the scheduler, it calls no
  * getter.
  */
-function listScheduledMethods(provider: InstanceWrapper, metadataKey: string) {
+function listScheduledMethods(provider: InstanceWrapper, metadataKey: string): ScheduledMethod[] {
   const prototype = getPrototype(provider)
   if (!prototype) return []
 
   return new MetadataScanner().getAllMethodNames(prototype).flatMap((method) => {
-    const options: { name?: string } | undefined = Reflect.getMetadata(metadataKey, Reflect.get(prototype, method))
+    const options: ScheduledMethod['options'] | undefined = Reflect.getMetadata(
+      metadataKey,
+      Reflect.get(prototype, method),
+    )
     return options === undefined ? [] : [{ type: prototype.constructor, method, options }]
   })
 }
