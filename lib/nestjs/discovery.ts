@@ -14,6 +14,7 @@ import type { Redlock } from '../redlock'
 import { getControl, unwrapProxy } from '../runtime/control'
 import { isFirstWarning, warnThrough } from '../runtime/warnings'
 import type { BaseDeclaration, Declaration } from './declarations'
+import { findProviders } from './find-providers'
 import type { WriteLog } from './logger'
 import { assertNotInOtherVersion, getApplicationState, sharedState } from './shared-state'
 import { DEFAULT_NAME, getRedlockToken } from './tokens'
@@ -120,17 +121,18 @@ export function resolveTtl({ ttl }: Pick<BaseDeclaration, 'ttl'>, redlock: Provi
 
 /** Returns undefined if the instance has no provider, has not been created yet, or is created for each request. */
 function findRedlock(container: ModulesContainer, name: string): ProvidedRedlock | undefined {
-  for (const token of getTokens(name)) {
-    for (const { providers } of container.values()) {
-      const instance = providers.get(token)?.instance
-      if (instance) return instance as ProvidedRedlock
-    }
+  for (const { instance } of findRedlockProviders(container, name)) {
+    if (instance) return instance as ProvidedRedlock
   }
   return undefined
 }
 
 function hasProvider(container: ModulesContainer, name: string): boolean {
-  return hasAnyProvider(container, getTokens(name))
+  return findRedlockProviders(container, name).length > 0
+}
+
+function findRedlockProviders(container: ModulesContainer, name: string): InstanceWrapper[] {
+  return findProviders(container, name, () => getTokens(name))
 }
 
 function hasAnyProvider(container: ModulesContainer, tokens: InjectionToken[]): boolean {

@@ -3,6 +3,7 @@
 // It first claims the tick on the nodes, which only one process can do, however late the others are. The winner then
 // takes the job's lock, which keeps the run from overlapping with an earlier one.
 
+import type { InjectionToken } from '@nestjs/common'
 import type { ModulesContainer } from '@nestjs/core'
 import { SchedulerRegistry } from '@nestjs/schedule'
 import { isOutage, RedlockClosedError } from '../../errors/classes'
@@ -15,6 +16,7 @@ import { TICK_INFIX } from '../../storage/key-layout'
 import type { WithLockOptions } from '../../types'
 import type { Job } from '../declarations'
 import { listProviders, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
+import { findProviders } from '../find-providers'
 import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
 import { isShuttingDown } from '../shared-state'
@@ -52,9 +54,8 @@ export async function runTick(job: Job, object: object): Promise<void> {
  * for each import of `ScheduleModule.forRoot()`, and the job of any of them may have fired.
  */
 function findCurrentTick(container: ModulesContainer, { decorator, where, name }: Job): Tick | undefined {
-  const cronJobs = listProviders(container)
-    .filter(({ token }) => isRegistryClass(token))
-    .flatMap(({ instance }) => (instance as SchedulerRegistry).getCronJobs().get(name) ?? [])
+  const registries = findProviders(container, SchedulerRegistry, () => listRegistryClasses(container))
+  const cronJobs = registries.flatMap(({ instance }) => (instance as SchedulerRegistry).getCronJobs().get(name) ?? [])
   if (cronJobs.length === 0) {
     const hint = 'If you have not removed it, the application may use a second copy of @nestjs/schedule'
     throw new Error(
@@ -64,6 +65,11 @@ function findCurrentTick(container: ModulesContainer, { decorator, where, name }
 
   const ticks = cronJobs.flatMap((cronJob) => findTick(cronJob) ?? [])
   return ticks.sort((a, b) => a.dueAt - b.dueAt).at(-1)
+}
+
+function listRegistryClasses(container: ModulesContainer): InjectionToken[] {
+  const tokens = new Set(listProviders(container).map(({ token }) => token))
+  return [...tokens].filter(isRegistryClass)
 }
 
 /**
