@@ -10,6 +10,9 @@ import { sharedState } from './shared-state'
 
 export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext, run: runInLockContext }
 
+/** A callback that can take `contextMark` by an assignment, which costs a fraction of `Reflect.set()`. */
+type MarkedCallback<T> = LockCallback<T> & Record<symbol, boolean>
+
 /**
  * Starts a call whose callback runs in the context of its lock.
  *
@@ -27,17 +30,21 @@ export function callWithLockContext<T, Result>(
 ): Promise<Result> {
   // A decorator provides the context itself, because its Redlock may be a test's mock. RedlockService must not watch
   // the same call again.
-  if (!isValidCallback(callback) || sharedState.contextMark in callback) return start(callback)
+  if (hasContext(callback) || !isValidCallback(callback)) return start(callback)
 
   return watchForSelfDeadlock(call, (onGranted) => {
     const callerLocks = getEnclosingLocks()
-    const run: LockCallback<T> = (lock) => {
+    const run = ((lock) => {
       onGranted?.()
       return runInLockContext(lock, () => callback(lock), call, callerLocks)
-    }
-    Reflect.set(run, sharedState.contextMark, true)
+    }) as MarkedCallback<T>
+    run[sharedState.contextMark] = true
     return runOutsideLockContext(() => start(run))
   })
+}
+
+function hasContext(callback: unknown): boolean {
+  return typeof callback === 'function' && sharedState.contextMark in callback
 }
 
 /** An invalid callback must reach the validation of the arguments unwrapped, or it would pass. */

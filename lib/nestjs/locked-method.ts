@@ -152,18 +152,20 @@ function createWrapper(
   { lockMethod, isEnabled }: DecoratorBehavior,
 ): Method<Promise<unknown>> {
   const { decorator, redlockName, getKey, getSignal, callOptions } = decoratorArguments
+  const subject = `${decorator} on ${where}`
+  const resultName = `the result of ${where}`
 
   return async function (...args) {
     if (!isEnabled()) return method.apply(this, args)
 
-    const { redlock } = resolveRedlock(this, redlockName, `${decorator} on ${where}`)
+    const { redlock } = resolveRedlock(this, redlockName, subject)
     const ttl = resolveTtl(decoratorArguments, redlock)
     const key = getKey.apply(this, args)
     const options = getSignal === undefined ? callOptions : { ...callOptions, signal: getSignal.apply(this, args) }
 
     const runMethod = async (): Promise<unknown> => {
       const result = await method.apply(this, args)
-      return callOptions.deferRelease === undefined ? rejectLazyMethodResult(result, `the result of ${where}`) : result
+      return callOptions.deferRelease === undefined ? rejectLazyMethodResult(result, resultName) : result
     }
     return await callWithLockContext({ redlock, key, options, where }, runMethod, (callback) =>
       redlock[lockMethod](key, ttl, callback, options),
