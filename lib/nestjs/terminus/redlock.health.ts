@@ -115,20 +115,22 @@ export class RedlockHealthIndicator {
     // The option `redlock` also accepts objects that have only the public methods.
     const nodeControl = getControl(instance)?.nodes
 
+    let stats: Stats
     let states: NodeHealth[]
     try {
       // A node replies in order, so its state reflects the probe by the time that the inspection ends.
       nodeControl?.probeWrites()
       const inspections = await (nodeControl?.inspectEverywhere(PROBE_KEY) ?? instance.inspectLock(PUBLIC_PROBE_KEY))
-      states = getStates(inspections, instance.stats())
+      stats = instance.stats()
+      states = getStates(inspections, stats)
     } catch (error) {
       // This usually means that the instance is closing.
       const { code, message } = error as NodeJS.ErrnoException
       return indicator.down({ message: code ?? message })
     }
 
-    const voting = countVoters(states, instance.stats())
-    const details = { voting, quorum: instance.stats().quorum, nodes: states }
+    const voting = countVoters(states, stats)
+    const details = { voting, quorum: stats.quorum, nodes: states }
 
     if (voting < details.quorum) return indicator.down(details)
     if (states.every((state) => state === 'up')) return indicator.up(details)
