@@ -12,7 +12,7 @@ import type { Fault } from '../errors/faults'
 import { noMajorityError } from '../errors/messages'
 import { requestCredentials } from '../options/credentials'
 import type { Settings } from '../options/settings'
-import { now, withTimeout } from '../runtime/clock'
+import { endOfTurn, now, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import { TICK_INFIX } from '../storage/key-layout'
 import { computeHeldFor, mayBeLock, parseLockValue } from '../storage/lock-value'
@@ -37,6 +37,7 @@ import {
 } from './connection'
 import { compileGlob, escapeGlob } from './glob'
 import { type Keyspace, openKeyspace, type Place } from './keyspace'
+import { collectInSlices, sortInSlices } from './slices'
 
 /**
  * How many keys a server examines for one SCAN, before it serves other clients again. That takes a few milliseconds.
@@ -116,6 +117,13 @@ export interface NodeScan {
   failure: Fault | undefined
 }
 
+/** The result of scanning the nodes of one place. */
+interface PlaceScan {
+  scans: NodeScan[]
+  /** See `computeHeldFor`. */
+  idTime: number | undefined
+}
+
 /** Which keys to look for on the nodes of one place. */
 interface Search {
   /** The pattern for `SCAN`. */
@@ -155,7 +163,7 @@ export async function listLocks(settings: Settings, pattern: string): Promise<Fo
       )
     }
 
-    return locks.flatMap((lock) => (lock.sharedBy ?? [lock]).map((holder) => toFoundLock(lock, holder, keyPrefix)))
+    return await collectInSlices(toFoundLocks(locks, keyPrefix))
   } finally {
     disconnect(keyspace.places.flatMap(({ nodes }) => nodes))
   }
@@ -197,6 +205,13 @@ function assertMajority(nodes: readonly { name: string; failure?: Fault | undefi
   if (failedNodes.length >= nodes.length / 2) throw noMajorityError(failedNodes, nodes.length)
 }
 
+/** Yields one entry for each holder. */
+function* toFoundLocks(locks: readonly ScannedLock[], keyPrefix: string): Generator<FoundLock> {
+  for (const lock of locks) {
+    for (const holder of lock.sharedBy ?? [lock]) yield toFoundLock(lock, holder, keyPrefix)
+  }
+}
+
 function toFoundLock(lock: ScannedLock, holder: Holder, keyPrefix: string): FoundLock {
   const found: FoundLock = {
     key: lock.key.slice(keyPrefix.length),
@@ -224,13 +239,15 @@ export async function findLocks(
   maxLocks = Infinity,
 ): Promise<{ locks: ScannedLock[]; found: NodeScan[][] }> {
   const results = await Promise.all(
-    keyspace.places.map(async (place) => {
+    keyspace.places.map(async (place): Promise<PlaceScan> => {
       const search = createSearch(keyspace, place, pattern)
       const scans = await Promise.all(place.nodes.map((node) => scanNode(node, search, maxLocks)))
-      return { scans, locks: mergeScans(scans, await readServerTime(place.nodes)) }
+      return { scans, idTime: await readServerTime(place.nodes) }
     }),
   )
-  return { locks: sortByAge(results.flatMap(({ locks }) => locks)), found: results.map(({ scans }) => scans) }
+
+  const locks = await collectInSlices(results.values().flatMap(mergeScans))
+  return { locks: await sortInSlices(locks, compareByAge), found: results.map(({ scans }) => scans) }
 }
 
 function createSearch({ keyPrefix, sharded }: Keyspace, { prefixes }: Place, pattern: string): Search {
@@ -283,6 +300,9 @@ async function scanNode(node: AdminNode, { match, prefixes, toShownKey }: Search
 
       scan.isLimited = !isLast && (scan.locks.size >= maxLocks || now() >= deadline)
       if (scan.isLimited) break
+
+      // Node.js can deliver one reply of the addon after another within a single turn.
+      await endOfTurn()
     }
 
     if (!scan.skipsPersistentKeys) await addLocks(persistent)
@@ -400,26 +420,36 @@ export async function addSharedHolders<Stored extends StoredLock>(
 
 // -- Merging what the nodes have
 
-/** Returns one lock for each key. */
-function mergeScans(scans: readonly NodeScan[], idTime: number | undefined): ScannedLock[] {
-  const redisKeys = new Set(scans.flatMap(({ locks }) => [...locks.keys()]))
-
-  return [...redisKeys].flatMap((redisKey): ScannedLock[] => {
-    const copies = scans.flatMap(({ locks }) => locks.get(redisKey) ?? [])
+/** Yields one lock for each key. */
+function* mergeScans({ scans, idTime }: PlaceScan): Generator<ScannedLock> {
+  for (const redisKey of listKeys(scans)) {
+    const copies = scans.map(({ locks }) => locks.get(redisKey)).filter((copy) => copy !== undefined)
     const lock = mostCommon(copies, idTime)
-    if (lock === null) return []
+    if (lock === null) continue
 
     const { id, heldBy, inTransit } = parseLockValue(lock.value) ?? {}
     const heldFor = computeHeldFor(id, heldBy, idTime)
-    return [{ ...parsePermitKey(redisKey), ...lock, id, heldBy, heldFor, inTransit }]
-  })
+    const { key, permit } = parsePermitKey(redisKey)
+    yield { key, permit, ...lock, id, heldBy, heldFor, inTransit }
+  }
 }
 
-/** Locks of unknown age come last. */
-function sortByAge(locks: ScannedLock[]): ScannedLock[] {
+/** Yields each key once, however many nodes have it. */
+function* listKeys(scans: readonly NodeScan[]): Generator<string> {
+  for (const [index, { locks }] of scans.entries()) {
+    const earlier = scans.slice(0, index)
+    yield* locks.keys().filter((key) => !earlier.some((scan) => scan.locks.has(key)))
+  }
+}
+
+/** Puts the oldest lock first, and those of unknown age last. */
+function compareByAge(a: ScannedLock, b: ScannedLock): number {
+  const isUnknown = a.heldFor === undefined
+  if (isUnknown !== (b.heldFor === undefined)) return isUnknown ? 1 : -1
+
   // An id begins with its timestamp, so the order of ids is the order of age.
-  const toSortKey = (lock: ScannedLock) => `${lock.heldFor === undefined ? 1 : 0} ${lock.value} ${lock.key}`
-  return locks.sort((a, b) => (toSortKey(a) < toSortKey(b) ? -1 : 1))
+  if (a.value !== b.value) return a.value < b.value ? -1 : 1
+  return a.key < b.key ? -1 : 1
 }
 
 function parsePermitKey(redisKey: string): { key: string; permit: number } {
@@ -464,9 +494,10 @@ function isSameLock(a: StoredLock, b: StoredLock): boolean {
  * have already released it. If that leaves nobody, it returns them all.
  */
 function mergeSharedHolders(holderLists: readonly string[][], idTime: number | undefined): Holder[] {
+  const holderSets = holderLists.map((list) => new Set(list))
   const holders = [...new Set(holderLists.flat())].sort().map((value): Holder => {
     const { id, heldBy } = parseLockValue(value) ?? {}
-    const nodeCount = holderLists.filter((list) => list.includes(value)).length
+    const nodeCount = holderSets.filter((set) => set.has(value)).length
     return { value, id, heldBy, heldFor: computeHeldFor(id, heldBy, idTime), nodeCount }
   })
 

@@ -4,6 +4,8 @@
 
 const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
+const { SLICE_LENGTH } = require('../../../dist/admin/slices')
+const lockValue = require('../../../dist/storage/lock-value')
 const { Cluster, useCluster } = require('../../../testbed/cluster')
 const {
   AS_OTHER_PROCESS,
@@ -14,6 +16,7 @@ const {
   uniqueKey,
   waitForWaiters,
 } = require('../../helpers/quorlock')
+const { countPerTurn } = require('../../helpers/turns')
 const { startSharded } = require('../../helpers/topologies')
 const { waitFor } = require('../../../testbed/wait')
 const { runForJson, quorlock, startProcess } = require('./command')
@@ -67,6 +70,26 @@ describe('listLocks()', () => {
       const locks = await redlock.listLocks(pattern)
       assert.deepEqual(locks.map(({ permit }) => permit).sort(), [0, 1, 2], pattern)
     }
+  })
+
+  test('listLocks() returns many locks oldest first, and lets the event loop run while it works through them', async (t) => {
+    const { urls, servers } = await Cluster.start(1)
+    t.after(() => servers[0].stop())
+    const redlock = await connectRedlock(t, urls)
+    const count = 8 * SLICE_LENGTH
+    const fill = `for i = 1, ARGV[1] do redis.call('SET', 'lock:' .. i, string.format('%032x shop@pod:1', i), 'EX', 600) end`
+    await servers[0].command('EVAL', fill, 0, count)
+
+    // Each step parses the value of each lock, so this is a measure of the work.
+    const work = countPerTurn(t)
+    const { parseLockValue } = lockValue
+    lockValue.parseLockValue = work.counting(parseLockValue)
+    t.after(() => Object.assign(lockValue, { parseLockValue }))
+    const locks = await redlock.listLocks()
+
+    assert.equal(locks.length, count)
+    assert.ok(locks.every(({ key }, i) => key === `lock:${i + 1}`))
+    assert.ok(work.most > 0 && work.most < count / 2, `${work.most} values were parsed in one turn`)
   })
 
   test('listLocks() still finds a lock with one of three servers down, and rejects with two down', async (t) => {
