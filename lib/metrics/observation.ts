@@ -10,7 +10,7 @@ import type { AcquireMessage, DiagnosticsMessages, LostMessage, ReleaseMessage }
 import type { Redlock } from '../redlock'
 import { unwrapProxy } from '../runtime/control'
 import { getErrorMessage, warn } from '../runtime/warnings'
-import type { LockKey } from '../types'
+import type { LockKey, Stats } from '../types'
 import { type Labels, MS_PER_SECOND } from './definitions'
 import type { ObserveOptions } from './types'
 
@@ -33,6 +33,12 @@ export interface CommonOptions {
 
 /** The instances that are observed in one registry or meter, with their names. */
 export type ObservedInstances = Map<Redlock<boolean>, string>
+
+/** The statistics of an observed instance, with its name. */
+export interface Snapshot {
+  readonly name: string
+  readonly stats: Stats
+}
 
 /** The values of the label `outcome` of the acquire histogram. */
 export type AcquireOutcome = AcquireMessage['outcome'] | 'degraded'
@@ -199,6 +205,11 @@ export function assertNotObserved(
   if ([...instances.values()].includes(name)) {
     throw alreadyObservedError(`this ${target} has another instance called "${name}". Give this one a different name`)
   }
+}
+
+/** This takes longer the more locks are held, so all metrics of a collection share the result. */
+export function takeSnapshots(instances: ObservedInstances): Snapshot[] {
+  return [...instances].map(([redlock, name]) => ({ name, stats: redlock.stats() }))
 }
 
 export function alreadyObservedError(reason: string): Error {

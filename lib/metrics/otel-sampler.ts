@@ -5,7 +5,7 @@
 
 import type * as otel from '@opentelemetry/api'
 import { type Labels, SAMPLED_METRICS, type Sample, type SampledMetric } from './definitions'
-import type { ObservedInstances } from './observation'
+import { type ObservedInstances, takeSnapshots } from './observation'
 
 interface Instrument {
   readonly definition: SampledMetric
@@ -50,7 +50,7 @@ export class Sampler {
 
   /** All metrics share this callback, so that each collection calls `stats()` only once for each instance. */
   readonly #collect: otel.BatchObservableCallback = (result) => {
-    const snapshots = [...this.instances].map(([redlock, name]) => ({ name, stats: redlock.stats() }))
+    const snapshots = takeSnapshots(this.instances)
 
     for (const instrument of this.#instruments) {
       const current = snapshots.flatMap(({ name, stats }) =>

@@ -18,9 +18,11 @@ import {
   type ObservedInstances,
   parseCommonOptions,
   type Recorder,
+  type Snapshot,
   UNCLASSIFIED_OUTCOMES,
 } from './observation'
 import { type Client, type Registry, resolveClient } from './prom-client'
+import { ScrapeSnapshots } from './prom-snapshots'
 import type { Observation, PromOptions } from './types'
 
 /** Every metric of prom-client has a `name`, although its typings leave that out. */
@@ -130,7 +132,10 @@ class RegistryMetrics implements Recorder {
     this.#hold = createHistogram(client, registry, RECORDED_METRICS.hold)
     this.#lost = createCounter(client, registry, RECORDED_METRICS.lost)
 
-    const sampled = SAMPLED_METRICS.map((metric) => createSampledMetric(client, registry, metric, this.instances))
+    const snapshots = new ScrapeSnapshots(this.instances)
+    const sampled = SAMPLED_METRICS.map((metric, position) =>
+      createSampledMetric(client, registry, metric, () => snapshots.read(position)),
+    )
     const all = [this.#acquire, this.#hold, this.#lost, ...sampled] as NamedMetric[]
     this.#byName = new Map(all.map((metric) => [metric.name, metric]))
   }
@@ -182,7 +187,7 @@ function createSampledMetric(
   client: Client,
   registry: Registry,
   definition: SampledMetric,
-  instances: ObservedInstances,
+  readSnapshots: () => Snapshot[],
 ): prom.Counter | prom.Gauge {
   const { name, kind, help, labels = [], aggregator, sample } = definition
 
@@ -197,8 +202,8 @@ function createSampledMetric(
     // instances.
     collect(this: prom.Counter | prom.Gauge) {
       this.reset()
-      for (const [redlock, instanceName] of instances) {
-        for (const [labels, value] of sample(redlock.stats())) this.inc({ redlock: instanceName, ...labels }, value)
+      for (const { name: redlock, stats } of readSnapshots()) {
+        for (const [labels, value] of sample(stats)) this.inc({ redlock, ...labels }, value)
       }
     },
   }

@@ -91,6 +91,18 @@ test('a call that waits for a lock creates an OpenTelemetry span with the id of 
   assert.ok(seconds(span) >= 0.02, String(span.duration))
 })
 
+test('each collection of OpenTelemetry calls stats() once', async (t) => {
+  const redlock = createRedlock(t, 'memory')
+  const { meter, collect } = makeMeter(t)
+  observe(t, { redlock, meter })
+  const { mock } = t.mock.method(redlock, 'stats')
+
+  for (const count of [1, 2]) {
+    await collect()
+    assert.equal(mock.callCount(), count)
+  }
+})
+
 test('the OpenTelemetry gauges and counters reflect the current stats() at each collection', async (t) => {
   const redlock = await connectRedlock(t, 'memory')
   const { meter, metric, points } = makeMeter(t)

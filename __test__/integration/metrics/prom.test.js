@@ -12,6 +12,7 @@ const { RECORDED_METRICS, SAMPLED_METRICS } = require('../../../dist/metrics/def
 const { getUnreachableUrls } = require('../fallback/unreachable-nodes')
 const { useCluster } = require('../../../testbed/cluster')
 const { createRedlock, connectRedlock, connectAllNodes, uniqueKey, FallbackLock } = require('../../helpers/quorlock')
+const { loadTool } = require('../../../testbed/peers')
 const { waitFor } = require('../../../testbed/wait')
 const { startRedisCluster } = require('../../../testbed/redis-cluster')
 const { captureWarnings } = require('../../helpers/warnings')
@@ -49,6 +50,51 @@ describe('observeWithProm', () => {
     first.stop()
     second.stop()
     assert.deepEqual(register.getMetricsAsArray(), [])
+  })
+
+  for (const [name, library] of Object.entries({
+    'prom-client': client,
+    '@prometheus-io/client': loadTool('@prometheus-io/client'),
+  })) {
+    test(`each scrape of ${name} calls stats() once for each instance`, async (t) => {
+      const register = new library.Registry()
+      const spies = ['first', 'second'].map((name) => {
+        const redlock = createRedlock(t, 'memory')
+        observe(t, { redlock, name, register, client: library })
+        return t.mock.method(redlock, 'stats').mock
+      })
+      const countCalls = () => spies.map((spy) => spy.callCount())
+
+      await register.metrics()
+      assert.deepEqual(countCalls(), [1, 1])
+      await register.getMetricsAsJSON()
+      assert.deepEqual(countCalls(), [2, 2])
+    })
+  }
+
+  test('a scrape shows current values, however soon it follows another scrape or the reading of one metric', async (t) => {
+    const stats = createRedlock(t, 'memory').stats()
+    let held = 0
+    const { register } = observe(t, { redlock: { stats: () => ({ ...stats, held }) } })
+    const scrape = () => readSeries(register, 'quorlock_locks_held', {})
+
+    const scrapes = [1, 2, 3].map((count) => {
+      held = count
+      return scrape()
+    })
+    assert.deepEqual(await Promise.all(scrapes), [1, 2, 3])
+
+    for (const { name } of SAMPLED_METRICS) {
+      const reading = register.getSingleMetric(name).get()
+      held += 1
+      assert.equal(await scrape(), held, `a scrape during ${name}`)
+      await reading
+
+      await register.getSingleMetric(name).get()
+      held += 1
+      const { values } = await register.getSingleMetric('quorlock_locks_held').get()
+      assert.equal(values[0].value, held, `one metric after ${name}`)
+    }
   })
 
   test('the Prometheus metrics count calls that found no quorum and calls that the fallback served', async (t) => {
