@@ -12,6 +12,9 @@ import { createPromise, type ResolverOwner, type Settle } from './resolvers'
 
 const UINT32_RANGE = 2 ** 32
 
+/** Metrics read the id of every lock, and `toString(16)` would cost them more than the histograms do. */
+const HEX_BY_BYTE = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'))
+
 /** What a lease asks of the client that has issued it. */
 export interface NativeLeaseIssuer extends LeaseIssuer {
   readonly settings: Settings
@@ -149,5 +152,9 @@ function readToken(fields: Int32Array, offset: number): number {
 }
 
 function toHex(field: number): string {
-  return (field >>> 0).toString(16).padStart(8, '0')
+  return byteToHex(field >>> 24) + byteToHex(field >>> 16) + byteToHex(field >>> 8) + byteToHex(field)
+}
+
+function byteToHex(bits: number): string {
+  return HEX_BY_BYTE[bits & 0xff] as string
 }
