@@ -39,7 +39,7 @@ export function withDeferredRelease<T>(
     const holdUntilReleased = async (lock: Lock) => {
       const lease = LockHandle.getLease(lock)
       const released = Promise.withResolvers<void>()
-      const lockEnded = whenAborted(lease.signal)
+      const lockEnded = lease.whenAborted()
 
       let hasCallbackEnded = false
       let isReleaseRequested = false
@@ -61,12 +61,14 @@ export function withDeferredRelease<T>(
 
       const checkedResult = throwIfLost ? rejectIfLost(lease, result.promise) : result.promise
       const callerResult = resolveCallerResult(checkedResult, hookResult)
-      callerResult.then(onCallbackEnd, onCallbackEnd)
+      const callbackEnded = callerResult.then(onCallbackEnd, onCallbackEnd)
       callerResult.then(resolve, reject)
-      releaseIfHookRejects(hookResult, result.promise, release, emitter)
+      if (hookResult !== undefined) releaseIfHookRejects(hookResult, result.promise, release, emitter)
+
+      await callbackEnded
 
       // Nobody has to release a lock that has been lost, but the transaction may still need the keys that remain.
-      await Promise.allSettled([callerResult, Promise.race([released.promise, lockEnded])])
+      await Promise.race([released.promise, lockEnded])
       if (!isReleaseRequested) lease.detach(released.promise)
 
       // The lease only warns of a loss that the callback may have missed, so it has to know whether that has thrown.
@@ -78,11 +80,6 @@ export function withDeferredRelease<T>(
     const call = hold(holdUntilReleased) as Promise<T>
     call.then(resolve, reject)
   })
-}
-
-function whenAborted(signal: AbortSignal): Promise<unknown> {
-  if (signal.aborted) return Promise.resolve()
-  return new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }))
 }
 
 /** Applies `throwIfLost` at the end of the callback, which is the last moment at which the call can be rejected. */

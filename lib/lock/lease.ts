@@ -109,6 +109,8 @@ export abstract class Lease {
   #state: LeaseState = HELD
   #lossError: LockLostError | null = null
   #controller: AbortController | null = null
+  /** Resolves the promise of {@link whenAborted}. */
+  #resolveAborted: (() => void) | null = null
   /** Whether the callback of `withLock` is running. */
   #isRunning = false
   /** Whether the user has read the signal while it could still report a loss, and so may stop because of one. */
@@ -284,17 +286,36 @@ export abstract class Lease {
 
   /** Aborts the signal to ask the holder to stop. The lock stays held, and is renewed until it is released. */
   interrupt(reason: unknown): void {
-    if (!this.lock.signal.aborted) this.#controller?.abort(reason)
+    if (!this.lock.signal.aborted) this.#abort(reason)
   }
 
-  /** Aborts the signal, if there is one, once the lock has ended. */
+  /**
+   * Resolves when the signal aborts, or would abort if there were one. That saves the signal and its reason, which cost
+   * as much as the rest of the lock. It can be called only once.
+   */
+  whenAborted(): Promise<void> {
+    if (this.#controller?.signal.aborted) return Promise.resolve()
+
+    return new Promise((resolve) => {
+      this.#resolveAborted = resolve
+      this.#updateSignal()
+    })
+  }
+
+  /** Aborts the signal once the lock has ended, if anybody would notice. */
   #updateSignal(): void {
-    const controller = this.#controller
-    if (controller === null || controller.signal.aborted) return
+    const hasOpenSignal = this.#controller !== null && !this.#controller.signal.aborted
+    if (!hasOpenSignal && this.#resolveAborted === null) return
 
     const loss = this.findLoss()
-    if (loss !== null) controller.abort(loss)
-    else if (this.#state === RELEASED) controller.abort(new ReleasedError(this.key))
+    if (loss !== null) this.#abort(loss)
+    else if (this.#state === RELEASED) this.#abort(hasOpenSignal ? new ReleasedError(this.key) : null)
+  }
+
+  #abort(reason: unknown): void {
+    this.#resolveAborted?.()
+    this.#resolveAborted = null
+    this.#controller?.abort(reason)
   }
 
   /** Returns the error of a loss that is known by now. The signal lacks it if it has aborted at the release. */
@@ -497,7 +518,7 @@ export abstract class Lease {
     if (this.#emitter.isLossWatched) this.#wasLossHeard = true
 
     this.#emitter.publishLoss(loss)
-    this.#controller?.abort(this.#lossError)
+    this.#abort(this.#lossError)
     this.#emitter.emit('lost', loss)
 
     // The warning cannot wait for the end of a callback, which may never come. After acquire(), release() reports the

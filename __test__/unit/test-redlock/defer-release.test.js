@@ -47,6 +47,21 @@ test('if `deferRelease` releases early, the caller can still check the signal th
   assert.equal(signal.aborted, false)
 })
 
+test('`deferRelease` creates no signal unless the holder reads it', async (t) => {
+  const redlock = open(t)
+  const { mock } = t.mock.method(AbortController.prototype, 'abort')
+  const countReleased = () => mock.calls.filter(({ arguments: [reason] }) => reason?.code === 'ABORT_ERR').length
+  const options = { maxHold: Infinity, deferRelease: (release) => release() }
+
+  await redlock.withLock('key', 1000, () => {}, options)
+  await redlock.settled()
+  assert.equal(countReleased(), 0)
+
+  await redlock.withLock('key', 1000, (lock) => lock.signal, options)
+  await redlock.settled()
+  assert.equal(countReleased(), 1)
+})
+
 test('if `deferRelease` never releases, the lock is lost after `maxHold`, and close() returns without waiting', async (t) => {
   const redlock = open(t)
   const lock = await redlock.withLock('key', 1000, (held) => held, { deferRelease: never, maxHold: 3000 })
