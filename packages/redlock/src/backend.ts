@@ -60,15 +60,19 @@ export function openBackend(clients: readonly CompatibleRedisClient[], db: numbe
   if (servers[0].isCluster && !/\{[^}]+\}/.test(keyPrefix)) throw new Error(NO_HASH_TAG)
 
   const getDatabases = () => servers.map((client) => db ?? getSelectedDatabase(client))
-  let backend = openOnServers(servers, keyPrefix, getDatabases())
+  let databases = getDatabases()
+  let backend = openOnServers(servers, keyPrefix, databases)
 
   return async () => {
     // Otherwise nothing is awaited, because a program may select another database right after its call.
-    const questions = servers.flatMap((client) => askForDatabase(client) ?? [])
+    const questions = servers.map(askForDatabase).filter((question) => question !== undefined)
     if (questions.length > 0) await Promise.all(questions)
 
-    const databases = getDatabases()
-    if (backend.store !== String(databases)) backend = openOnServers(servers, keyPrefix, databases)
+    const selected = getDatabases()
+    if (!areSame(selected, databases)) {
+      backend = openOnServers(servers, keyPrefix, selected)
+      databases = selected
+    }
     return backend
   }
 }
@@ -101,7 +105,8 @@ function getSharedBackend(clients: Clients, store: string, options: RedlockOptio
   const recent = backends.get(clients[0])
   if (recent !== undefined && recent.store === store && areSame(recent.clients, clients)) return recent
 
-  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, ...options })
+  // redlock extends a lock for as long as its routine takes, and has no setting that would answer a warning about that.
+  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, maxHold: Infinity, ...options })
   // With redlock, letting a lock expire is ordinary use, and any other loss is an error. A listener prevents the warning.
   quorlock.on('lost', () => {})
 
@@ -110,6 +115,6 @@ function getSharedBackend(clients: Clients, store: string, options: RedlockOptio
   return backend
 }
 
-function areSame(some: Clients, others: Clients): boolean {
-  return some.length === others.length && some.every((client, index) => client === others[index])
+function areSame<Item>(some: readonly Item[], others: readonly Item[]): boolean {
+  return some.length === others.length && some.every((item, index) => item === others[index])
 }

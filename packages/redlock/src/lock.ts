@@ -35,7 +35,7 @@ export class Lock {
 
     this.#acquisition = acquisition
     this.redlock = redlock
-    this.resources = [resources].flat()
+    this.resources = listResources(resources)
     this.resource = this.resources as unknown as string
     this.value = acquisition.held.id
     this.attempts = acquisition.attempts
@@ -103,6 +103,11 @@ export class Lock {
 /** @internal Rejects a copy of a lock, such as one that has been sent from another process as JSON. */
 export function assertOwnLock(lock: unknown): void {
   if (!(lock instanceof Lock)) throw new TypeError(NO_TAKEOVER)
+}
+
+/** @internal Returns a new array without holes, like `[resources].flat()`, which takes several times as long. */
+export function listResources(resources: string | string[]): string[] {
+  return Array.isArray(resources) ? resources.filter(() => true) : [resources]
 }
 
 function getExpiration(held: QuorlockLock): number {

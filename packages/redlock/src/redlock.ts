@@ -9,7 +9,7 @@ import {
 } from 'quorlock'
 import { type Backend, openBackend } from './backend'
 import { ExecutionError, NO_QUORUM, ResourceLockedError } from './errors'
-import { type Acquisition, assertOwnLock, Lock } from './lock'
+import { type Acquisition, assertOwnLock, Lock, listResources } from './lock'
 import type {
   Attempts,
   Callback,
@@ -26,6 +26,13 @@ import { toBluebird, type Version } from './version'
 const LONGEST_MS = 2 ** 31 - 1
 
 const DEFAULT_SETTINGS = { retryCount: 10, retryDelay: 200 }
+
+/** The property `error` of redlock's signal. All signals share the getter, because V8 is slow to add a new one to each. */
+const ERROR_PROPERTY: PropertyDescriptor = {
+  get(this: AbortSignal): unknown {
+    return this.reason
+  },
+}
 
 /** A program's request for a lock. */
 interface LockRequest {
@@ -123,8 +130,7 @@ export class Redlock extends EventEmitter {
   ): Promise<T> {
     const request: LockRequest = { resources, durationMs: duration, settings, version: 5 }
 
-    // redlock extends the lock for as long as the routine takes, and has no setting that would answer a warning about that.
-    const { result } = await this.#withLock(request, { maxHold: Infinity }, async (acquisition) => {
+    const { result } = await this.#withLock(request, undefined, async (acquisition) => {
       const lock = Lock.create(this, resources, acquisition)
       const result = await routine(createLossSignal(acquisition.held.signal), { lock, extensions: 0 })
       await lock.release()
@@ -207,12 +213,12 @@ export class Redlock extends EventEmitter {
    */
   async #withLock<T>(
     { resources, durationMs, settings, version }: LockRequest,
-    options: WithLockOptions,
+    options: WithLockOptions | undefined,
     fn: (acquisition: Acquisition) => T | Promise<T>,
   ): Promise<T> {
-    const { retryCount, retryDelay } = { ...this.settings, ...pickNumbers(settings) }
+    const { retryCount, retryDelay } = settings ? { ...this.settings, ...pickNumbers(settings) } : this.settings
     const deadlineMs = retryCount < 0 ? Number.POSITIVE_INFINITY : performance.now() + retryCount * retryDelay
-    const keys = [...new Set([resources].flat().map(String))]
+    const keys = [...new Set(listResources(resources).map(String))]
     const key = keys.length === 1 ? String(keys[0]) : keys
     const { quorlock, nodeNames } = await this.#getBackend()
 
@@ -319,6 +325,5 @@ function createLossSignal(lockSignal: AbortSignal): AbortSignal {
     if (isLockError(lockSignal.reason)) controller.abort(lockSignal.reason)
   })
 
-  const { signal } = controller
-  return Object.defineProperty(signal, 'error', { get: () => signal.reason })
+  return Object.defineProperty(controller.signal, 'error', ERROR_PROPERTY)
 }
