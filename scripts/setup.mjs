@@ -40,6 +40,7 @@ const parts = {
   promtool: [ensurePromtool],
   rabbitmq: [ensureRabbitmq],
   peers: [() => ensurePackages('testbed/packages')],
+  tools: [() => ensurePackages('testbed/packages/tools')],
   packages: workspaces.filter((folder) => !rarelyNeeded.includes(folder)).map((folder) => () => ensurePackages(folder)),
   vendure: [() => ensurePackages('testbed/packages/vendure')],
   'flash-sale': [ensureAddon, ensureRedis, ensurePostgres, () => buildService('examples/flash-sale')],
