@@ -197,8 +197,10 @@ function createBatchFunction<L extends Lock, Item, Result>(
     holder.served = served
     dequeue(holder)
 
-    const reason = new ServedByBatch(lock)
-    for (const other of served.slice(1)) cancelWait(other, reason)
+    if (served.length > 1) {
+      const reason = new ServedByBatch(lock)
+      for (const other of served.slice(1)) cancelWait(other, reason)
+    }
 
     // The array is frozen because callers would get each other's results if `fn` sorted it.
     const items = Object.freeze(served.map(({ item }) => item))
