@@ -269,6 +269,8 @@ export class Redlock extends EventEmitter {
   #countVotes(votes: readonly Vote[], nodeNames: string[]): ExecutionStats {
     const votesFor = new Set<CompatibleRedisClient>()
     const votesAgainst = new Map<CompatibleRedisClient, Error>()
+    // The refusals share one error, because capturing a stack costs more than asking a server.
+    let refusal: Error | undefined
 
     for (const { node, vote, code, message } of votes) {
       const client = this.servers[nodeNames.indexOf(node)] as CompatibleRedisClient
@@ -278,7 +280,8 @@ export class Redlock extends EventEmitter {
       }
 
       const isTaken = vote === 'refused'
-      const error = isTaken ? new ResourceLockedError('The lock is taken') : new Error(message)
+      if (isTaken) refusal ??= new ResourceLockedError('The lock is taken')
+      const error = isTaken && refusal ? refusal : new Error(message)
       votesAgainst.set(client, error)
 
       this.emit('error', error)
