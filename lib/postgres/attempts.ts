@@ -2,7 +2,7 @@
 // behind it must not report that the key is busy, since nobody may hold it. So this file remembers how the attempts for
 // each key are going, for as long as some call is waiting for that key or holds it.
 
-import { now } from '../runtime/clock'
+import { now, timeoutError } from '../runtime/clock'
 
 /** A call has only waited for a fault if Postgres was silent for this share of its wait. */
 const SILENT_SHARE = 0.9
@@ -84,6 +84,6 @@ export class CallAttempts {
       unansweredSince !== null && now() - unansweredSince > SILENT_SHARE * waitedMs
     if (!hasWaited || !keys.some(isSilent)) return null
 
-    return Object.assign(new Error(`no answer within ${Math.round(waitedMs)} ms`), { code: 'TIMEOUT' })
+    return timeoutError('no answer', waitedMs)
   }
 }

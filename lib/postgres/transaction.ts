@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream'
 import type { DatabaseError, Pool, PoolClient, QueryConfig, QueryResult } from 'pg'
 import { MAX_MS } from '../errors/validate'
 import { TIMING } from '../options/timing'
-import { systemClock, withTimeout } from '../runtime/clock'
+import { lazyTimers, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
 
@@ -146,7 +146,7 @@ export class Transaction {
     })
 
     try {
-      return await withTimeout(answerTimeoutMs, connected, 'the pool had no connection')
+      return await withTimeout(answerTimeoutMs, connected, 'the pool had no connection', lazyTimers)
     } catch (error) {
       // A connection that arrives after the timeout goes straight back to the pool.
       connected.then((transaction) => transaction.#releaseClient({ isReusable: true }), noop)
@@ -193,7 +193,7 @@ export class Transaction {
     reply.catch(() => this.#destroy())
 
     try {
-      await withTimeout(this.#answerTimeoutMs, reply, 'no answer')
+      await withTimeout(this.#answerTimeoutMs, reply, 'no answer', lazyTimers)
     } catch (error) {
       this.#isSilent = true
       this.onFault()
@@ -218,7 +218,7 @@ export class Transaction {
       await this.#lastQuery
       this.#scheduleKeepAlive()
     }
-    this.#cancelKeepAlive = systemClock.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
+    this.#cancelKeepAlive = lazyTimers.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
   /** Resolves to null if the wait times out. An abort destroys the connection, which ends the statement. */
@@ -240,7 +240,7 @@ export class Transaction {
 
   async #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
     try {
-      return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer')
+      return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer', lazyTimers)
     } catch (error) {
       this.#destroy()
       throw error

@@ -63,6 +63,38 @@ export const systemClock: Clock = Object.freeze({
   },
 })
 
+/** For how long `lazyTimers` puts off the start of a timer, at most. */
+const LAZY_START_MS = 10
+
+let nextLazyStart: Promise<void> | null = null
+
+/**
+ * Timers for timeouts that are nearly always cancelled at once, such as that of a query. Cancelling a timer of
+ * `systemClock` is slow, because Node.js builds an error for it. So these first wait together for one short timer, and
+ * only those that are still needed then get their own. That short timer keeps the process alive.
+ */
+export const lazyTimers: Pick<Clock, 'after'> = Object.freeze({
+  after(ms: number, fn: () => void, options?: TimerOptions) {
+    if (ms <= LAZY_START_MS) return systemClock.after(ms, fn, options)
+
+    const dueAt = now() + ms
+    let isCancelled = false
+    let cancelTimer: (() => void) | undefined
+
+    nextLazyStart ??= wait(LAZY_START_MS).then(() => {
+      nextLazyStart = null
+    })
+    nextLazyStart.then(() => {
+      if (!isCancelled) cancelTimer = systemClock.after(Math.max(1, Math.ceil(dueAt - now())), fn, options)
+    })
+
+    return () => {
+      isCancelled = true
+      cancelTimer?.()
+    }
+  },
+})
+
 export function sleep(ms: number): Promise<void> {
   return wait(ms)
 }
@@ -74,16 +106,23 @@ export function sleep(ms: number): Promise<void> {
  * After the event loop has been blocked, Node.js runs timers before it reads sockets. The rejection therefore waits for
  * the end of the turn, so that a reply that arrived in the meantime still counts.
  */
-export async function withTimeout<T>(ms: number, promise: T | PromiseLike<T>, problem: string): Promise<T> {
-  let cancelTimer: (() => void) | undefined
-  const timeout = new Promise<never>((_, reject) => {
-    const error = Object.assign(new Error(`${problem} within ${ms} ms`), { code: 'TIMEOUT' })
-    cancelTimer = systemClock.after(ms, () => endOfTurn().then(() => reject(error)))
-  })
+export async function withTimeout<T>(
+  ms: number,
+  promise: T | PromiseLike<T>,
+  problem: string,
+  timers: Pick<Clock, 'after'> = systemClock,
+): Promise<T> {
+  const outcome = Promise.withResolvers<T>()
+  const cancelTimer = timers.after(ms, () => endOfTurn().then(() => outcome.reject(timeoutError(problem, ms))))
+  Promise.resolve(promise).then(outcome.resolve, outcome.reject)
 
   try {
-    return await Promise.race([promise, timeout])
+    return await outcome.promise
   } finally {
-    cancelTimer?.()
+    cancelTimer()
   }
+}
+
+export function timeoutError(problem: string, ms: number): Error {
+  return Object.assign(new Error(`${problem} within ${Math.round(ms)} ms`), { code: 'TIMEOUT' })
 }
