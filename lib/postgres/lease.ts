@@ -1,6 +1,6 @@
 // The lease of a lock that is held in Postgres. source.ts creates one for each grant.
 
-import { randomBytes } from 'node:crypto'
+import { randomUUIDv7 } from 'node:crypto'
 import { LockLostError } from '../errors/classes'
 import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
@@ -46,7 +46,8 @@ const EXPIRIES = new Set<api.LostReason | undefined>(['expired', 'maxHold', 'sta
  * three together.
  */
 export class PostgresLease extends Lease {
-  readonly id = createId()
+  /** A version 7 UUID without dashes, like the ids of the engine. */
+  readonly id = randomUUIDv7().replaceAll('-', '')
   readonly permit = 0
 
   readonly #transaction: Transaction
@@ -178,13 +179,4 @@ export class PostgresLease extends Lease {
       })
     return this.#endPromise
   }
-}
-
-/** Returns a version 7 UUID (RFC 9562) without dashes, like the ids of the engine: the time, and then random bits. */
-function createId(): string {
-  const bytes = randomBytes(16)
-  bytes.writeUIntBE(Date.now(), 0, 6)
-  bytes.writeUInt8(0x70 | (bytes.readUInt8(6) & 0x0f), 6) // the version
-  bytes.writeUInt8(0x80 | (bytes.readUInt8(8) & 0x3f), 8) // the variant
-  return bytes.toString('hex')
 }
