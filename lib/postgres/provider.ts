@@ -29,7 +29,7 @@ const PROVIDER_OPTIONS: readonly (keyof PostgresLockOptions)[] = [
 
 const MAX_NAMESPACE_BYTES = 512
 
-/** Postgres does not notify us when a lock is released, so waiters poll more often than they do with Redis. */
+/** Nothing notifies a call that cannot wait inside Postgres, so it polls more often than it would with Redis. */
 const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
 
 /**
@@ -40,9 +40,10 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * `answerTimeout`, but its key then stays taken until you release it, or for up to one TTL. `lock.extend()` checks with
  * Postgres that the transaction is still there.
  *
- * Calls in one process acquire a lock in the order in which they were made, but there is no order between processes. A
- * call that wants a key exclusively occupies a connection for as long as it waits for holders with `shared: true`. Keys
- * are hashed to 64 bits, so two keys with the same hash exclude each other.
+ * Calls in one process acquire a lock in the order in which they were made, and processes take turns by waiting
+ * inside Postgres while the pool has connections to spare. A call that wants a key exclusively occupies a connection for
+ * as long as it waits for holders with `shared: true`. Keys are hashed to 64 bits, so two keys with the same hash exclude
+ * each other.
  *
  * No call takes `limit` or `ticket`, and of the events, only `lost` is emitted.
  *

@@ -5,12 +5,13 @@
 // 1. It takes a *local lock* on the same keys, from an engine with an in-memory node. That makes the calls of this
 //    process go to Postgres one at a time and in order. Otherwise, a thousand buyers of one item would use up the pool,
 //    only to learn that the item is locked.
-// 2. It polls Postgres until a transaction holds the advisory locks (transaction.ts).
+// 2. It makes attempts until a transaction holds the advisory locks (transaction.ts). Each needs a connection
+//    (connections.ts), and may wait inside Postgres (waits.ts).
 // 3. It takes a second in-memory lock, the *TTL lock*, which keeps time because advisory locks never expire.
 //
 // A `PostgresLease` (lease.ts) then owns all three, and is what the call receives.
 
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import type * as pg from 'pg'
 import { Client } from '../engine-client/client'
 import { isContention, LockContendedError, QuorumUnavailableError, RedlockClosedError } from '../errors/classes'
@@ -30,8 +31,10 @@ import { now, sleep } from '../runtime/clock'
 import { getErrorMessage } from '../runtime/warnings'
 import type * as api from '../types'
 import { type AttemptsById, CallAttempts } from './attempts'
+import { Connections } from './connections'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
-import { type AdvisoryLocks, type BlockingWait, Transaction } from './transaction'
+import { type AdvisoryLocks, type Refusal, Transaction } from './transaction'
+import { WaitPlan } from './waits'
 
 export interface PostgresSettings extends Settings {
   /** The address of the in-memory node for local locks and TTL locks, which is unique to this provider. */
@@ -57,13 +60,6 @@ type CodedError = Error & { code?: string }
 /** The name under which Postgres appears in the votes of an error. */
 export const NODE_NAME = 'postgres'
 
-/**
- * A statement that waits for a lock ends after this time, and the next one follows at once. Without the limit there
- * could be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of
- * the lock may be waiting for that index.
- */
-const MAX_BLOCKING_WAIT_MS = 10_000
-
 export class PostgresSource implements LockSource, LeaseIssuer {
   readonly settings: PostgresSettings
   readonly emitter: Emitter
@@ -72,12 +68,14 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   /** Grants both the local locks and the TTL locks. */
   readonly #memory: LockSource
   readonly #memorySettings: Settings
+  readonly #connections: Connections
   readonly #pending = new PendingCalls()
   readonly #attemptsById: AttemptsById = new Map()
 
   constructor(settings: PostgresSettings, emitter: Emitter) {
     this.settings = settings
     this.emitter = emitter
+    this.#connections = Connections.of(settings.pool)
 
     const { memoryNode, native } = settings
     this.#memorySettings = parseOptions({
@@ -100,7 +98,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const request = this.#toPostgresRequest(lockRequest)
 
     return this.#pending.run(request, (progress) => {
-      const callAttempts = new CallAttempts(this.#attemptsById, request.advisoryLocks.ids)
+      const callAttempts = new CallAttempts(this.#attemptsById, request.advisoryLocks)
       return this.#acquireInSteps(request, progress, callAttempts).catch((error) => {
         callAttempts.end()
         throw error
@@ -116,7 +114,13 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
     let granted: Granted | null = null
     try {
-      granted = await this.#pollPostgres(request, deadline, progress, callAttempts)
+      granted = await this.#askPostgres(request, deadline, progress, callAttempts)
+      if (signal.aborted) {
+        await callAttempts.leaveGrant(granted.transaction)
+        granted = null
+        throw signal.reason
+      }
+
       const ttlLock = await this.#lockInMemory(localLock.id, ttl, { renew, maxHold: holdOptions.maxHold })
       callAttempts.onGranted()
       const lease = new PostgresLease(this, request, { ...granted, ttlLock, localLock, callAttempts })
@@ -186,52 +190,52 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   }
 
   /**
-   * Retries with exponential backoff and jitter until Postgres grants the lock or the wait is over. Between attempts,
-   * the call holds no connection.
-   *
-   * Polling could starve an exclusive call, because a shared key may never be without holders. So once an attempt finds
-   * shared holders, the next one waits inside Postgres, which admits no new ones in the meantime.
+   * Makes attempts until Postgres grants the lock or the wait is over. After a refusal, the next attempt waits inside
+   * Postgres if it can. Otherwise the call retries with exponential backoff and jitter, and holds no connection meanwhile.
    */
-  async #pollPostgres(
+  async #askPostgres(
     request: PostgresRequest,
     deadline: number,
     progress: CallProgress,
     callAttempts: CallAttempts,
   ): Promise<Granted> {
     const { signal } = progress
-    const { key, retry, advisoryLocks } = request
-    const { pool, answerTimeoutMs } = this.settings
+    const { key, retry } = request
+
+    const inherited = callAttempts.inherit()
+    if (inherited !== null) return { transaction: inherited, attempts: 1 }
 
     let backoffMs = retry.retryDelay
     let retriesLeft = retry.retries?.count ?? Infinity
-    let sharedByOthers: readonly string[] | null = null
 
     // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.
-    const lastRetryAt = now() + (retry.retries?.totalDelay ?? 0)
+    const lastRetryAt = now() + (retry.retries?.totalDelay ?? Infinity)
+    const plan = new WaitPlan(deadline, lastRetryAt, this.settings.answerTimeoutMs)
 
     for (let attempts = 1; ; attempts += 1) {
+      signal.throwIfAborted()
+
       let failure: CodedError | null = null
+      let hasYielded = false
       try {
-        const timeoutMs = Math.min(MAX_BLOCKING_WAIT_MS, Math.max(1, Math.ceil(deadline - now())))
-        const wait: BlockingWait | null = sharedByOthers === null ? null : { ids: sharedByOthers, timeoutMs, signal }
-
-        // Postgres is meant to be silent while a statement waits for a lock.
-        if (wait === null) callAttempts.onAttemptBegun()
-        const result = await Transaction.begin(pool, answerTimeoutMs, advisoryLocks, wait, now() < deadline)
+        const outcome = await this.#attempt(request, deadline, plan, signal, callAttempts)
         callAttempts.onAttemptEnded(null)
+        if (outcome instanceof Transaction) return { transaction: outcome, attempts }
 
-        if (result.transaction !== null) return { transaction: result.transaction, attempts }
-        sharedByOthers = result.sharedByOthers
+        plan.onRefusal(outcome)
+        hasYielded = outcome.hasYielded
       } catch (error) {
         failure = error as CodedError
+        plan.onFailure()
         if (!signal.aborted) callAttempts.onAttemptEnded(failure)
       }
 
+      signal.throwIfAborted()
       progress.isBlocked = failure === null
 
       const remainingMs = deadline - now()
-      const waitsInPostgres = sharedByOthers !== null && failure === null
-      if (remainingMs <= 0 || signal.aborted || (retriesLeft === 0 && !waitsInPostgres)) {
+      const waitsInPostgres = !hasYielded && plan.getWait() !== null
+      if (remainingMs <= 0 || plan.isUsedUp || (retriesLeft === 0 && !waitsInPostgres)) {
         throw failure === null ? contendedError(key, attempts) : unavailableError(key, attempts, failure)
       }
       if (waitsInPostgres) continue
@@ -243,6 +247,30 @@ export class PostgresSource implements LockSource, LeaseIssuer {
       await sleepUnlessAborted(Math.min(remainingMs, delayMs), signal)
       backoffMs = Math.min(backoffMs * 2, retry.retryDelayMax)
     }
+  }
+
+  async #attempt(
+    { advisoryLocks }: PostgresRequest,
+    deadline: number,
+    plan: WaitPlan,
+    signal: AbortSignal,
+    callAttempts: CallAttempts,
+  ): Promise<Transaction | Refusal> {
+    // Postgres is meant to be silent while a statement waits for a lock.
+    if (plan.getWait() === null) callAttempts.onAttemptBegun()
+
+    const patience = { answerTimeoutMs: this.settings.answerTimeoutMs, deadline, signal }
+    const transaction = await Transaction.connect(this.#connections, patience, advisoryLocks.ttl)
+    if (signal.aborted) {
+      transaction.abandon()
+      throw signal.reason
+    }
+
+    // The connection may have taken up some of the time.
+    const wait = plan.getWait()
+    if (wait !== null) signal.onabort = () => callAttempts.leaveAttempt(() => transaction.interruptWait())
+
+    return (await transaction.begin(advisoryLocks, wait, now() < deadline)) ?? transaction
   }
 }
 
@@ -259,8 +287,8 @@ function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<unknown> {
  * the namespace "a" with the key "bc" apart from "ab" with "c".
  */
 function hashKey(namespace: string, key: string): string {
-  const hash = createHash('sha256').update(`${Buffer.byteLength(namespace)}:${namespace}${key}`)
-  return String(hash.digest().readBigInt64BE(0))
+  const digest = hash('sha256', `${Buffer.byteLength(namespace)}:${namespace}${key}`)
+  return String(BigInt.asIntN(64, BigInt(`0x${digest.slice(0, 16)}`)))
 }
 
 function closedError(key: api.LockKey): RedlockClosedError {

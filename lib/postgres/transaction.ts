@@ -2,12 +2,13 @@
 // source.ts begins it, and lease.ts ends it.
 
 import type { Duplex } from 'node:stream'
-import type { DatabaseError, Pool, PoolClient, QueryConfig, QueryResult } from 'pg'
+import type { DatabaseError, PoolClient, QueryConfig, QueryResult } from 'pg'
 import { MAX_MS } from '../errors/validate'
 import { TIMING } from '../options/timing'
 import { lazyTimers, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
+import type { Connections, Patience } from './connections'
 
 /** The advisory locks that one call needs. */
 export interface AdvisoryLocks {
@@ -18,21 +19,24 @@ export interface AdvisoryLocks {
   readonly ttl: number
 }
 
-/** Makes an attempt wait inside Postgres for locks that others hold in shared mode. */
+/** Makes an attempt wait inside Postgres for some of its locks. */
 export interface BlockingWait {
   readonly ids: readonly string[]
   readonly timeoutMs: number
-  readonly signal: AbortSignal
+  /** A writer that polled for readers might starve, so its wait does not depend on a spare connection. */
+  readonly isForReaders: boolean
 }
 
-export interface AttemptResult {
-  /** Null if someone else holds one of the locks. */
-  readonly transaction: Transaction | null
-  /**
-   * If shared holders have kept an exclusive attempt out, the ids of the locks that the next should wait for. They
-   * include those that this one has waited for, or readers would take each back while the call waits for another.
-   */
-  readonly sharedByOthers: readonly string[] | null
+/** Why an attempt has not got its locks. */
+export interface Refusal {
+  /** The first lock that was unavailable. */
+  readonly id: string
+  /** If shared holders have kept an exclusive attempt from that lock, all the locks that they have. */
+  readonly sharedIds: readonly string[] | null
+  /** Whether a pooler such as PgBouncer stands between this process and Postgres. */
+  readonly isPooled: boolean
+  /** Whether the attempt could not wait as it was meant to, so that the call has to back off. */
+  readonly hasYielded: boolean
 }
 
 /** The one row that the last statement of `buildAttemptSql` returns. */
@@ -42,7 +46,11 @@ interface AttemptRow {
   /** If shared holders have that lock, the ids of all that they have. */
   sharers: string[] | null
   replica: boolean
+  pid: number
 }
+
+/** The typings of pg lack the process id that the server has announced. A pooler announces one that it has made up. */
+type ClientWithProcessId = PoolClient & { processID?: number | null }
 
 /** pg returns an array if the SQL has several statements, although its typings do not say so. */
 type Reply = QueryResult | QueryResult[]
@@ -53,7 +61,7 @@ type SocketWithHandle = Duplex & { _handle?: { fd?: number } | null }
 /** However short the TTL, a lock outlasts an event loop that is blocked for this long, as it does in Redis. */
 const MIN_IDLE_TIMEOUT_MS = 60_000
 
-/** The SQLSTATEs of a statement that has exceeded its `lock_timeout`, or its `statement_timeout`. */
+/** The SQLSTATEs with which a `lock_timeout` can end a statement, if it strikes just as the lock is granted. */
 const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
 
 function noop(): void {}
@@ -73,7 +81,8 @@ export class Transaction {
   /** Called when the connection falls silent, breaks or is destroyed. */
   onFault: () => void = noop
 
-  readonly #client: PoolClient
+  readonly #connections: Connections
+  readonly #client: ClientWithProcessId
   readonly #answerTimeoutMs: number
   readonly #onError = () => this.#destroy()
   /** Resolves when the latest statement has succeeded or failed. */
@@ -82,9 +91,13 @@ export class Transaction {
   #longestTtl: number
   #isSilent = false
   #isReleased = false
+  /** Whether a statement is waiting for a lock. */
+  #isWaiting = false
+  #isInterrupted = false
   #cancelKeepAlive: (() => void) | undefined
 
-  private constructor(client: PoolClient, answerTimeoutMs: number, ttl: number) {
+  private constructor(connections: Connections, client: PoolClient, answerTimeoutMs: number, ttl: number) {
+    this.#connections = connections
     this.#client = client
     this.#answerTimeoutMs = answerTimeoutMs
     this.#longestTtl = ttl
@@ -93,65 +106,87 @@ export class Transaction {
     client.on('error', this.#onError)
   }
 
+  /** Waits for a connection. The caller must then either call {@link begin} or {@link abandon}. */
+  static connect(connections: Connections, patience: Patience, ttl: number): Promise<Transaction> {
+    return connections.take(patience, (client) => new Transaction(connections, client, patience.answerTimeoutMs, ttl))
+  }
+
+  /** Returns the connection unused. */
+  abandon(): void {
+    this.#releaseClient({ isReusable: true })
+  }
+
   /**
-   * Makes one attempt to take all of the locks, and takes none if any is unavailable. It blocks only if there is a
-   * `wait`, because a blocked statement occupies one of the pool's few connections.
+   * Makes one attempt to take all of the locks, and resolves to null if it has them. If any is unavailable, it takes
+   * none, and gives up the connection.
    *
    * @param canWait false if no attempt will follow. The search for shared holders is then left out, because it takes
    * locks for a moment, which could refuse other calls.
    */
-  static async begin(
-    pool: Pool,
-    answerTimeoutMs: number,
-    locks: AdvisoryLocks,
-    wait: BlockingWait | null,
-    canWait: boolean,
-  ): Promise<AttemptResult> {
-    const transaction = await Transaction.#connect(pool, answerTimeoutMs, locks.ttl)
-    const sql = buildAttemptSql(locks, transaction.#idleTimeoutMs, wait, canWait)
+  async begin(locks: AdvisoryLocks, wait: BlockingWait | null, canWait: boolean): Promise<Refusal | null> {
+    const buildSql = (permitted: BlockingWait | null) => buildAttemptSql(locks, this.#idleTimeoutMs, permitted, canWait)
 
-    let reply: Reply | null
-    if (wait === null) {
-      reply = await transaction.#query(sql)
-    } else {
-      reply = await transaction.#queryBlocking(sql, wait)
-      if (reply === null) return { transaction: null, sharedByOthers: wait.ids }
+    const evict = wait?.isForReaders ? null : () => this.interruptWait()
+    const permit = wait && this.#connections.permitWait(wait.timeoutMs, evict)
+    if (wait === null || permit === null) {
+      return this.#handleReply(await this.#query(buildSql(null)), { hasYielded: wait !== null })
     }
 
+    const permitted = { ...wait, timeoutMs: permit.timeoutMs }
+    try {
+      return await this.#waitForLocks(buildSql(permitted), permitted, { hasYielded: permit.isBrief })
+    } finally {
+      permit.end(this.#isInterrupted)
+    }
+  }
+
+  /** Ends a statement that is waiting for a lock, by destroying the connection. The attempt then counts as refused. */
+  interruptWait(): void {
+    if (!this.#isWaiting) return
+
+    this.#isInterrupted = true
+    this.#destroy()
+  }
+
+  async #waitForLocks(
+    text: string,
+    wait: BlockingWait,
+    ifRefused: Pick<Refusal, 'hasYielded'>,
+  ): Promise<Refusal | null> {
+    const interruption = { id: wait.ids[0] as string, sharedIds: null, isPooled: false, hasYielded: true }
+    let reply: Reply
+
+    this.#isWaiting = true
+    try {
+      // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
+      const query = { text, query_timeout: MAX_MS }
+      reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + wait.timeoutMs))
+    } catch (error) {
+      if (this.#isInterrupted || WAIT_ENDED.has((error as DatabaseError).code)) return interruption
+      throw error
+    } finally {
+      this.#isWaiting = false
+    }
+
+    return this.#isInterrupted ? interruption : this.#handleReply(reply, ifRefused)
+  }
+
+  async #handleReply(reply: Reply, { hasYielded }: Pick<Refusal, 'hasYielded'>): Promise<Refusal | null> {
     const { rows } = (reply as QueryResult[]).at(-1) as QueryResult
-    const { refused, sharers, replica }: AttemptRow = rows[0]
+    const { refused, sharers, replica, pid }: AttemptRow = rows[0]
     if (replica) {
       // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
-      transaction.#destroy()
+      this.#destroy()
       throw voteError('NOT_MASTER', 'this server is a replica')
     }
 
     if (refused === null) {
-      transaction.#scheduleKeepAlive()
-      return { transaction, sharedByOthers: null }
+      this.#scheduleKeepAlive()
+      return null
     }
 
-    await transaction.end()
-    return { transaction: null, sharedByOthers: sharers && [...new Set([...(wait?.ids ?? []), refused, ...sharers])] }
-  }
-
-  static async #connect(pool: Pool, answerTimeoutMs: number, ttl: number): Promise<Transaction> {
-    // The pool removes its own error listener before it calls back. We use the callback to add ours synchronously,
-    // because with the pool's promise an error could arrive in between.
-    const connected = new Promise<Transaction>((resolve, reject) => {
-      pool.connect((error, client) => {
-        if (error) reject(error)
-        else resolve(new Transaction(client as PoolClient, answerTimeoutMs, ttl))
-      })
-    })
-
-    try {
-      return await withTimeout(answerTimeoutMs, connected, 'the pool had no connection', lazyTimers)
-    } catch (error) {
-      // A connection that arrives after the timeout goes straight back to the pool.
-      connected.then((transaction) => transaction.#releaseClient({ isReusable: true }), noop)
-      throw error
-    }
+    await this.end()
+    return { id: refused, sharedIds: sharers, isPooled: pid !== this.#client.processID, hasYielded }
   }
 
   /**
@@ -221,23 +256,6 @@ export class Transaction {
     this.#cancelKeepAlive = lazyTimers.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
-  /** Resolves to null if the wait times out. An abort destroys the connection, which ends the statement. */
-  async #queryBlocking(sql: string, { timeoutMs, signal }: BlockingWait): Promise<Reply | null> {
-    signal.onabort = () => this.#destroy()
-    if (signal.aborted) this.#destroy()
-
-    try {
-      // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
-      const query = { text: sql, query_timeout: MAX_MS }
-      return await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + timeoutMs))
-    } catch (error) {
-      if (WAIT_ENDED.has((error as DatabaseError).code)) return null
-      throw error
-    } finally {
-      signal.onabort = null
-    }
-  }
-
   async #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
     try {
       return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer', lazyTimers)
@@ -271,7 +289,7 @@ export class Transaction {
 
     // A broken connection keeps its listener, because it may emit further errors while it closes.
     if (isReusable) this.#client.off('error', this.#onError)
-    this.#client.release(!isReusable)
+    this.#connections.release(this.#client, { isReusable })
 
     // With `pipeline: true`, pg would let a running statement finish before it closes the connection.
     if (!isReusable && this.#client.pipeline) this.#client.connection?.stream.destroy()
@@ -301,8 +319,9 @@ function buildAttemptSql(
   return `
       BEGIN ISOLATION LEVEL READ COMMITTED;
       ${buildKeepAliveSql(idleTimeoutMs)};
-      ${wait === null ? '' : buildWaitSql(wait)}
-      SELECT refused, ${canWait && !shared ? buildSharersSql(ids) : 'NULL'} AS sharers, pg_is_in_recovery() AS replica
+      ${wait === null ? '' : buildWaitSql(wait, shared)}
+      SELECT refused, ${canWait && !shared ? buildSharersSql(ids) : 'NULL'} AS sharers,
+        pg_is_in_recovery() AS replica, pg_backend_pid() AS pid
       FROM (SELECT CASE ${tries.join(' ')} END AS refused) AS tried`
 }
 
@@ -319,25 +338,35 @@ function buildSharersSql(ids: readonly string[]): string {
 }
 
 /**
- * Builds the statements that wait for locks that others share. Every process takes them in the same order, to avoid
- * deadlocks.
+ * Builds the statements that wait for locks. Every process takes them in the same order, to avoid deadlocks.
  *
- * Both timeouts replace those of the pool or the role. `lock_timeout` alone would start anew for each lock, and
- * `statement_timeout` is reset because it may be too short for the rest of the transaction.
+ * Both timeouts replace those of the pool or the role. `lock_timeout` starts anew for each lock, so it is set to the
+ * time that is left. Its error is caught, which frees the locks taken so far, and keeps it out of the server's log.
  *
- * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that new shared holders
- * are admitted again. The setting is not available before version 14 or on Windows, so its errors are ignored.
+ * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that it holds up
+ * nobody. The setting is not available before version 14 or on Windows, so its errors are ignored.
  */
-function buildWaitSql({ ids, timeoutMs }: BlockingWait): string {
+function buildWaitSql({ ids, timeoutMs }: BlockingWait, shared: boolean): string {
+  const elapsedMs = '(1000 * extract(epoch FROM clock_timestamp() - statement_timestamp()))::int'
+
   return `
   DO $$ BEGIN
     PERFORM set_config('client_connection_check_interval', '200', true);
   EXCEPTION WHEN OTHERS THEN
   END $$;
-  SET LOCAL lock_timeout = ${timeoutMs};
-  SET LOCAL statement_timeout = ${timeoutMs};
-  SELECT pg_advisory_xact_lock(k) FROM (SELECT k FROM unnest('{${ids}}'::bigint[]) AS k ORDER BY k) AS sorted;
+  SET LOCAL statement_timeout = 0;
+  DO $$ DECLARE k bigint; BEGIN
+    FOREACH k IN ARRAY '{${ids.toSorted(compareIds)}}'::bigint[] LOOP
+      PERFORM set_config('lock_timeout', greatest(1, ${timeoutMs} - greatest(0, ${elapsedMs}))::text, true);
+      PERFORM ${shared ? 'pg_advisory_xact_lock_shared' : 'pg_advisory_xact_lock'}(k);
+    END LOOP;
+  EXCEPTION WHEN lock_not_available THEN
+  END $$;
   SET LOCAL statement_timeout TO DEFAULT;`
+}
+
+function compareIds(one: string, other: string): number {
+  return Number(BigInt(one) - BigInt(other))
 }
 
 function voteError(code: VoteCode, message: string): Error {

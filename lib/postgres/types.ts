@@ -16,8 +16,8 @@ export interface PostgresPool {
 /** The options of a `PostgresLockProvider`. */
 export interface PostgresLockOptions {
   /**
-   * A pool that you use only for locks. Each held lock occupies one connection, and a waiting call borrows one briefly
-   * for each attempt. Remember to listen for the pool's `error` event.
+   * A pool that you use only for locks. Each held lock occupies one connection, and waiting calls borrow those that
+   * are spare. Remember to listen for the pool's `error` event.
    */
   pool: PostgresPool
 
@@ -38,7 +38,8 @@ export interface PostgresLockOptions {
   /**
    * How long the pool may take to provide a connection, and how long Postgres may take to reply, in milliseconds: 1 to
    * 2^31 - 1. An attempt gets this much time even if that takes the call beyond its `wait`. A held lock is lost if
-   * Postgres takes longer to confirm it.
+   * Postgres takes longer to confirm it. While other locks occupy the pool, a call waits for a connection until its
+   * `wait` ends.
    *
    * @default 2000
    */

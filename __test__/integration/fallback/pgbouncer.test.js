@@ -6,7 +6,7 @@
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const { after, before, describe, test } = require('node:test')
-const { countAdvisoryLocks, openPool, openProvider, usePostgres } = require('./postgres')
+const { countAdvisoryLocks, countWaiters, openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
 const { sleep } = require('../../../testbed/wait')
 
@@ -79,6 +79,17 @@ for (const mode of ['session', 'transaction']) {
 
     test(`Postgres locks exclude each other and are all released behind PgBouncer in ${mode} pooling mode`, async (t) => {
       assert.deepEqual(await runContendingCalls(t, bouncer.url), { done: 40, most: 1, left: 0 })
+    })
+
+    test(`a call for a busy key does not wait on a connection of PgBouncer in ${mode} pooling mode`, async (t) => {
+      const { provider: holder, pool } = openProvider(t, pg.url)
+      const held = await holder.acquire(uniqueKey(), 60_000)
+      const waiting = openProvider(t, bouncer.url).provider.withLock(held.key, 60_000, () => {}, { wait: 60_000 })
+
+      await sleep(300)
+      assert.equal(await countWaiters(pool), 0)
+      await held.release()
+      await waiting
     })
   })
 }

@@ -79,6 +79,11 @@ async function countAdvisoryLocks(pool) {
   return rows[0].n
 }
 
+/** Counts the sessions that are waiting for an advisory lock. */
+async function countWaiters(pool) {
+  return (await pool.query("SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted")).rowCount
+}
+
 module.exports = {
   startPostgres,
   startPostgresProxy,
@@ -88,6 +93,7 @@ module.exports = {
   openPool,
   openProvider,
   countAdvisoryLocks,
+  countWaiters,
   Pool,
   Client,
   PostgresLockProvider,
