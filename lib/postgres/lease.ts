@@ -1,7 +1,7 @@
 // The lease of a lock that is held in Postgres. source.ts creates one for each grant.
 
 import { randomUUIDv7 } from 'node:crypto'
-import { LockLostError } from '../errors/classes'
+import type { LockLostError } from '../errors/classes'
 import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
@@ -74,7 +74,7 @@ export class PostgresLease extends Lease {
     this.#keepUntil = now() + request.ttl
     this.#expiresAt = request.renew ? Infinity : this.#keepUntil
 
-    ttlLock.signal.addEventListener('abort', () => this.poll(), { once: true })
+    ttlLock.whenAborted().then(() => this.poll())
     transaction.onFault = () => this.poll()
   }
 
@@ -158,8 +158,7 @@ export class PostgresLease extends Lease {
   }
 
   #getTtlLossReason(): LockLostError['reason'] | undefined {
-    const { reason: error } = this.#ttlLock.signal
-    return error instanceof LockLostError ? error.reason : undefined
+    return this.#ttlLock.findLoss()?.reason
   }
 
   /**

@@ -154,7 +154,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
   #toPostgresRequest(request: LockRequest): PostgresRequest {
     const { namespace, retry } = this.settings
-    const ids = [request.keys ?? request.key].flat().map((key) => hashKey(namespace, key))
+    const ids = (request.keys ?? [request.key as string]).map((key) => hashKey(namespace, key))
     const advisoryLocks = { ids, shared: request.holdOptions.shared, ttl: request.ttl }
 
     return { ...request, advisoryLocks, retry: request.retry ?? retry }
@@ -176,8 +176,10 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { ids, shared } = advisoryLocks
 
     try {
-      const options = { wait: retry.wait, signal, shared, renew: true, maxHold: Infinity }
-      return await this.#lockInMemory(ids, MAX_TTL_MS, options)
+      // The engine is fastest with a single key, and without a `maxHold` on the call.
+      const maxHold = this.settings.hasOwnMaxHold ? Infinity : undefined
+      const options = { wait: retry.wait, signal, shared, renew: true, maxHold }
+      return await this.#lockInMemory(ids.length === 1 ? String(ids[0]) : ids, MAX_TTL_MS, options)
     } catch (error) {
       // That error would name the hashes of the keys.
       if (error instanceof RedlockClosedError) throw closedError(key)
