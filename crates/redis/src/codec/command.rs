@@ -37,7 +37,7 @@ pub(super) fn effective_scope(request: &Request, mode: SendMode) -> Scope {
     if mode.unbatched { Scope::EachKey } else { request.scope }
 }
 
-/// The argument that tells the scripts for exclusive keys to take all keys or none. `None` adds no argument.
+/// The argument that tells the scripts for exclusive keys to take all keys or none.
 pub(super) fn scope_arg(request: &Request, mode: SendMode) -> Option<&'static str> {
     (effective_scope(request, mode) == Scope::AllOrNone).then_some("all")
 }

@@ -8,14 +8,11 @@
 --        -3  the key is free, but was skipped
 
 local call, keys, args = redis.call, KEYS, ARGV
-local replies, are_all_free, last = {}, true, 0
+local replies, are_all_free = {}, true
 
-for lock = 1, #args, 4 do
-  local first, value, ttl = last + 1, args[lock + 1], args[lock + 2]
-  last = last + args[lock]
-
+local function acquire(first, last, value, ttl, scope)
   local taken_count = call('EXISTS', unpack(keys, first, last))
-  local is_taking = taken_count == 0 or args[lock + 3] ~= 'all'
+  local is_taking = taken_count == 0 or scope ~= 'all'
   are_all_free = are_all_free and taken_count == 0
 
   for i = first, last do
@@ -27,6 +24,19 @@ for lock = 1, #args, 4 do
     else
       replies[i] = -3
     end
+  end
+end
+
+for arg = 1, #args, 4 do
+  local has_worked, failure = pcall(acquire, #replies + 1, #replies + args[arg], unpack(args, arg + 1, arg + 3))
+  if not has_worked then
+    -- After an error, each key is requested by itself, and must not find itself in its own way.
+    for i, reply in ipairs(replies) do
+      if reply == 1 then
+        redis.pcall('DEL', keys[i])
+      end
+    end
+    error(failure, 0)
   end
 end
 return are_all_free and 1 or replies

@@ -12,7 +12,8 @@ local keys, args = KEYS, ARGV
 local lock_count = tonumber(args[1])
 
 -- Each value is replaced by the reply for its lock, which saves a second table.
-local replies, held, held_count, value = read_locks(lock_count), {}, 0, nil
+local replies, value = read_locks(lock_count), nil
+local held, held_count = {}, 0
 for i = 1, lock_count do
   value = args[i + 1] == '' and value or args[i + 1]
   if replies[i] == value then
