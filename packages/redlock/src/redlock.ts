@@ -271,6 +271,10 @@ export class Redlock extends EventEmitter {
     const votesAgainst = new Map<CompatibleRedisClient, Error>()
     // The refusals share one error, because capturing a stack costs more than asking a server.
     let refusal: Error | undefined
+    const getRefusal = () => {
+      refusal ??= new ResourceLockedError('The lock is taken')
+      return refusal
+    }
 
     for (const { node, vote, code, message } of votes) {
       const client = this.servers[nodeNames.indexOf(node)] as CompatibleRedisClient
@@ -280,8 +284,7 @@ export class Redlock extends EventEmitter {
       }
 
       const isTaken = vote === 'refused'
-      if (isTaken) refusal ??= new ResourceLockedError('The lock is taken')
-      const error = isTaken && refusal ? refusal : new Error(message)
+      const error = isTaken ? getRefusal() : new Error(message)
       votesAgainst.set(client, error)
 
       this.emit('error', error)
