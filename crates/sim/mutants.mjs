@@ -43,7 +43,7 @@ export const mutants = {
       'context.now + context.config.validity(self.ttl)',
     ],
     [
-      'redlock/replication.rs',
+      'redlock/replication/replies.rs',
       'progress.acknowledge(&request, seq);',
       `let rtt = context.now.saturating_duration_since(request.sent_at);
       let valid_until = request.valid_until.map(|until| if request.is_extension { until + rtt } else { until });
@@ -53,7 +53,7 @@ export const mutants = {
   OneAckExtend: [
     'An acknowledgement from a single node is enough to extend a lease.',
     [
-      'redlock/replication.rs',
+      'redlock/replication/mod.rs',
       '(0..self.progress.len()).filter(has_acked).count() >= context.quorum()',
       '(0..self.progress.len()).any(|node| has_acked(&node))',
     ],
@@ -170,7 +170,7 @@ export const mutants = {
   FailedExtendReleases: [
     'A failed extension releases the lock while its handle is still valid.',
     [
-      'redlock/replication.rs',
+      'redlock/replication/replies.rs',
       'context.note_round_trip(node, request.sent_at);',
       `context.note_round_trip(node, request.sent_at);
       if request.is_extension && vote.error.is_some() {
@@ -183,7 +183,7 @@ export const mutants = {
   ],
   DuplicateCounted: [
     'Two addresses of the same server count as two nodes.',
-    ['nodes/table.rs', 'self.entries[node].run_id()?', 'self.entries[node].run_id().filter(|_| false)?'],
+    ['nodes/table/mod.rs', 'self.entries[node].run_id()?', 'self.entries[node].run_id().filter(|_| false)?'],
   ],
   TimerOnlyValidity: [
     'A handle remains valid past its deadline, until a timer fires.',
@@ -285,15 +285,15 @@ export const mutants = {
   ],
   AllRestartedWait: [
     'After all servers have restarted, running processes wait until the servers are older than the ttl.',
-    ['nodes/table.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'false'],
+    ['nodes/table/all_nodes.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'false'],
   ],
   AnyRestartIsFull: [
     'The votes of all servers are always enough, however far apart the servers have started.',
-    ['nodes/table.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'true'],
+    ['nodes/table/all_nodes.rs', 'longest - shortest < FULL_RESTART_WINDOW', 'true'],
   ],
   FailoverIsFullRestart: [
     'Servers that started together long ago are taken for a full restart when they replace others.',
-    ['nodes/table.rs', 'shortest < config.quarantine()', 'true'],
+    ['nodes/table/all_nodes.rs', 'shortest < config.quarantine()', 'true'],
   ],
   FullRestartOnQuorum: [
     'A quorum is enough to win a round after a full restart.',
@@ -369,12 +369,12 @@ export const mutants = {
   ],
   NeverRepaired: [
     'A lock is never repaired, so it exists only on the nodes that granted it although others are up.',
-    ['redlock/replication.rs', 'is_reachable && progress.needs_repair', 'false'],
+    ['redlock/replication/requests.rs', 'is_reachable && progress.needs_repair', 'false'],
   ],
   RepairInsteadOfRenewal: [
     'After each timeout, the client repairs its keys on the node instead of extending them.',
-    ['redlock/replication.rs', 'recovery_kind != RecoveryKind::Resumed || !has_all_keys', 'true'],
-    ['redlock/replication.rs', 'self.progress[node].lacks_extension(self.extension_seq)', 'false'],
+    ['redlock/replication/events.rs', 'recovery_kind != RecoveryKind::Resumed || !has_all_keys', 'true'],
+    ['redlock/replication/requests.rs', 'self.progress[node].lacks_extension(self.extension_seq)', 'false'],
   ],
   TokenOnMajority: [
     'If a lock is released early, its token is recorded only on the nodes that granted it.',
@@ -391,11 +391,11 @@ export const mutants = {
   GoneStaysVoter: [
     'A node that has lost the key still counts towards the lease.',
     [
-      'redlock/replication.rs',
+      'redlock/replication/replies.rs',
       'self.tally.record(node, held_now, all_keys - held_now, vote.error.clone());',
       'self.tally.record(node, held_before | held_now, all_keys - (held_before | held_now), vote.error.clone());',
     ],
-    ['redlock/replication.rs', '!(held_before - held_now).is_empty()', 'false'],
+    ['redlock/replication/replies.rs', '!(held_before - held_now).is_empty()', 'false'],
   ],
   RestoresBlindly: [
     'A holder restores its key on a restarted server that has since granted the key to another client.',
@@ -451,7 +451,7 @@ export const mutants = {
   ],
   VersionBarrierIgnored: [
     'A process acquires locks despite the version barrier of a newer protocol version.',
-    ['nodes/table.rs', 'is_period_running(version_barrier_until, now)', 'false'],
+    ['nodes/table/entry.rs', 'is_period_running(version_barrier_until, now)', 'false'],
   ],
   CopiesAlike: [
     'Two processes that were restored from the same snapshot generate the same lock ids.',
@@ -647,7 +647,7 @@ export const mutants = {
   ExpiredCountsAsLost: [
     'A late reply about a key that has simply expired is taken to mean that the key was deleted.',
     [
-      'redlock/replication.rs',
+      'redlock/replication/replies.rs',
       'is_key_missing && progress.valid_until.is_some_and(|until| context.now < until)',
       'is_key_missing',
     ],
@@ -703,7 +703,7 @@ export const mutants = {
   ],
   TicketExpiresWithLock: [
     'A ticket is stored with the ttl of the lock rather than its own.',
-    ['redlock/replication.rs', 'context.config.server_ttl_ms(ticket.ttl)', 'context.config.server_ttl_ms(self.ttl)'],
+    ['redlock/replication/tickets.rs', 'context.config.server_ttl_ms(ticket.ttl)', 'context.config.server_ttl_ms(self.ttl)'],
   ],
   ReceiverQueues: [
     'A receiver waits in the queues, behind calls that wait for its ticket to expire.',
@@ -780,18 +780,18 @@ export const mutants = {
   ReclaimingServerVotes: [
     'A server that was seen to restart votes in wide rounds during its reclaim period.',
     [
-      'nodes/table.rs',
+      'nodes/table/all_nodes.rs',
       'entry.trust.at(at).state()',
       'match entry.trust.at(at).state() { Trust::Reclaiming if !entry.trust.is_undecided() => Trust::Young, state => state }',
     ],
   ],
   AppearedRunIdTrusted: [
     'A server that shows its run_id for the first time is taken for the one that has hidden it.',
-    ['nodes/table.rs', 'previous.run_id.is_none() && identity.run_id.is_some()', 'false'],
+    ['nodes/table/mod.rs', 'previous.run_id.is_none() && identity.run_id.is_some()', 'false'],
   ],
   VanishedRunIdTrusted: [
     'A server that hides its run_id is taken for the one that has shown it.',
-    ['nodes/table.rs', 'was_identified && config.restart_guard != RestartGuard::Off', 'false'],
+    ['nodes/table/mod.rs', 'was_identified && config.restart_guard != RestartGuard::Off', 'false'],
   ],
   FreeVotesCountAsTicket: [
     'Votes for a free key count towards the quorum that must have had the ticket.',
@@ -803,7 +803,7 @@ export const mutants = {
   ],
   TicketPutWhereMissing: [
     'A failed round also puts the ticket back on a node that lacked it and granted the free key.',
-    ['redlock/replication.rs', '!redemption.missing_on.contains(node)', 'true'],
+    ['redlock/replication/tickets.rs', '!redemption.missing_on.contains(node)', 'true'],
   ],
   TicketGoneOnBareQuorum: [
     'A ticket counts as gone when exactly a quorum can still have it.',
@@ -816,7 +816,7 @@ export const mutants = {
   TicketLifeBeginsAgain: [
     'A failed round puts the ticket back with its whole ttl.',
     [
-      'redlock/replication.rs',
+      'redlock/replication/requests.rs',
       'Command::ReturnTicket { from: self.id }',
       'Command::Swap { from: self.id, ttl_ms: context.config.server_ttl_ms(ticket.ttl) }',
     ],
