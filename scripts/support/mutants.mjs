@@ -51,6 +51,10 @@ export async function isCaughtByTest(name, filter) {
 /** Returns the path and the text of each file of the copy. Throws if a mutant's quote no longer fits the code. */
 export function plantMutants() {
   const paths = sources.flatMap((name) => listFiles(join(root, name))).map((path) => relative(root, path))
+  const files = Object.values(mutants).flatMap(([, ...edits]) => edits.map(([file]) => join(core, file)))
+  const missing = files.find((file) => !paths.includes(file))
+  if (missing !== undefined) throw new Error(`a mutant quotes ${missing}, which does not exist`)
+
   return paths.map((path) => [path, transform(path, readFileSync(join(root, path), 'utf8'))])
 }
 
