@@ -57,6 +57,7 @@ export class WaitPlan {
       // The earlier ids stay, or readers would take each lock back while the call waits for another.
       const ids = new Set([...(isForReaders ? awaitedIds : []), id, ...sharedIds])
       this.#next = { ids: [...ids], isForReaders: true }
+      for (const busyId of ids) this.#busyIds.add(busyId)
     } else if (isPooled) {
       // The waiters of many processes could take all of the pooler's connections, and we could not tell.
       this.#next = null

@@ -100,27 +100,32 @@ for (const [waiter, getKey, options] of [
   })
 }
 
-test('a call for two Postgres keys is not starved by holders who take turns on them', async (t) => {
-  const { provider, rival, observer } = setUp(t)
-  const keys = [uniqueKey(), uniqueKey()]
-  const locks = await Promise.all(keys.map((key) => rival.acquire(key, TTL)))
-  let isGranted = false
-  const call = provider.withLock(keys, TTL, () => (isGranted = true), PATIENTLY)
+for (const [holders, options] of [
+  ['writers', [{}, {}]],
+  ['a reader and a writer', [{ shared: true }, {}]],
+]) {
+  test(`a call for two Postgres keys is not starved by ${holders} who take turns on them`, async (t) => {
+    const { provider, rival, observer } = setUp(t)
+    const keys = [uniqueKey(), uniqueKey()]
+    const locks = await Promise.all(keys.map((key, i) => rival.acquire(key, TTL, options[i])))
+    let isGranted = false
+    const call = provider.withLock(keys, TTL, () => (isGranted = true), PATIENTLY)
 
-  // Each holder comes back as soon as the call waits again.
-  const waitForCall = () => waitFor(async () => isGranted || (await countWaiters(observer)) === 1)
-  for (let turn = 0; turn < 20 && !isGranted; turn += 1) {
-    for (const [i, key] of keys.entries()) {
-      await waitForCall()
-      await locks[i]?.release()
-      await waitForCall()
-      locks[i] = await rival.tryAcquire(key, TTL)
+    // Each holder comes back as soon as the call waits again.
+    const waitForCall = () => waitFor(async () => isGranted || (await countWaiters(observer)) === 1)
+    for (let turn = 0; turn < 20 && !isGranted; turn += 1) {
+      for (const [i, key] of keys.entries()) {
+        await waitForCall()
+        await locks[i]?.release()
+        await waitForCall()
+        locks[i] = await rival.tryAcquire(key, TTL, options[i])
+      }
     }
-  }
 
-  assert.equal(isGranted, true)
-  await call
-})
+    assert.equal(isGranted, true)
+    await call
+  })
+}
 
 test('waiters inside Postgres use half of the pool at most, and give it up to calls for free keys', async (t) => {
   const { provider, pool, rival, observer, waitForWaiters } = setUp(t, {}, { max: 4 })
