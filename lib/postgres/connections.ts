@@ -59,6 +59,7 @@ export class Connections {
   readonly #evictions = new Set<() => void>()
   /** Counts those statements, and also the interrupted ones that Postgres may still be running. */
   #waitCount = 0
+  #isWatching = false
 
   private constructor(pool: Pool) {
     this.#pool = pool
@@ -79,9 +80,10 @@ export class Connections {
     return this.#askedCount + this.#inUseCount >= this.#size
   }
 
-  /** Whether some call is waiting for a connection, here or among the pool's other users. */
-  get #isCrowded(): boolean {
-    return this.#queue.size > 0 || this.#pool.waitingCount > this.#pool.idleCount
+  /** How many calls are waiting for a connection, here or among the pool's other users. */
+  get #shortage(): number {
+    const { waitingCount, idleCount } = this.#pool
+    return this.#queue.size + (waitingCount > idleCount ? waitingCount - idleCount : 0)
   }
 
   /**
@@ -99,7 +101,6 @@ export class Connections {
       this.#queue.delete(request)
       signal.onabort = null
       cancelTimeout()
-      cancelEviction?.()
     }
     const request: Request = {
       askedAt: null,
@@ -114,7 +115,6 @@ export class Connections {
       },
     }
     const cancelTimeout = this.#startTimeout(request, patience)
-    const cancelEviction = this.#evictions.size > 0 ? lazyTimers.after(YIELD_AFTER_MS, () => this.#evict()) : undefined
 
     if (this.#isFull || this.#queue.size > 0) {
       this.#queue.add(request)
@@ -145,7 +145,7 @@ export class Connections {
 
     // A brief wait ends by itself, which saves its connection.
     const canBeEvicted = evict !== null && timeoutMs > YIELD_AFTER_MS
-    const isBrief = canBeEvicted && this.#isCrowded
+    const isBrief = canBeEvicted && this.#shortage > 0
     const permittedMs = isBrief ? YIELD_AFTER_MS : timeoutMs
     const endsAt = now() + permittedMs
     const free = () => {
@@ -154,6 +154,7 @@ export class Connections {
 
     this.#waitCount += 1
     if (canBeEvicted && !isBrief) this.#evictions.add(evict)
+    if (!this.#isWatching) this.#watchForShortage()
 
     // Postgres takes a while to notice a closed connection. If the permit were free at once, a stream of aborted calls
     // could pile up such sessions until the server has no connection left.
@@ -167,13 +168,21 @@ export class Connections {
     return { timeoutMs: permittedMs, isBrief, end }
   }
 
-  /** Closes the connection of the latest statement that waits for a lock, since it has the least to lose. */
-  #evict(): void {
-    const evict = [...this.#evictions].at(-1)
-    if (evict === undefined || !this.#isCrowded) return
+  /**
+   * Evicts a waiting statement for each connection that is lacking at two checks in a row, beginning with the latest,
+   * which has the least to lose. This has to poll, because the pool has no event for a query that joins its queue.
+   */
+  #watchForShortage(previousShortage = 0): void {
+    const check = () => {
+      const evictedCount = Math.min(previousShortage, this.#shortage)
+      const remainingShortage = this.#shortage - evictedCount
+      for (const evict of [...this.#evictions].reverse().slice(0, evictedCount)) evict()
 
-    this.#evictions.delete(evict)
-    evict()
+      this.#watchForShortage(remainingShortage)
+    }
+
+    this.#isWatching = this.#evictions.size > 0
+    if (this.#isWatching) systemClock.after(YIELD_AFTER_MS / 2, check, { unref: true })
   }
 
   /** Fails the request once its time is up, and returns a function that cancels that. */

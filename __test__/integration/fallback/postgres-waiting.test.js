@@ -158,6 +158,19 @@ test('a waiter inside Postgres is evicted for a call that needs its connection, 
   assert.equal(await (await outcome).release(), 'released')
 })
 
+test("a waiter inside Postgres is evicted for the application's own query", async (t) => {
+  // The pool gives up on the query before the statement would end by itself.
+  const { provider, pool, rival, waitForWaiters } = setUp(t, {}, { max: 2, connectionTimeoutMillis: 5000 })
+  const held = await rival.acquire(uniqueKey(), TTL)
+  const { outcome } = startCall(provider, held.key)
+  await waitForWaiters(1)
+
+  await provider.withLock(uniqueKey(), TTL, () => pool.query('SELECT 1'))
+
+  await held.release()
+  assert.equal(await (await outcome).release(), 'released')
+})
+
 test('a wait inside Postgres that ends with the wait or the retryCount of its call keeps the connection', async (t) => {
   const { provider, pool, rival } = setUp(t)
   const { key } = await rival.acquire(uniqueKey(), TTL)
