@@ -174,6 +174,9 @@ export class Connections {
    */
   #watchForShortage(previousShortage = 0): void {
     const check = () => {
+      // `pool.end()` needs all of the connections back.
+      if (this.#pool.ending) for (const evict of this.#evictions) evict()
+
       const evictedCount = Math.min(previousShortage, this.#shortage)
       const remainingShortage = this.#shortage - evictedCount
       for (const evict of [...this.#evictions].reverse().slice(0, evictedCount)) evict()

@@ -7,8 +7,10 @@ const { test } = require('node:test')
 const {
   countAdvisoryLocks,
   countWaiters,
+  makePool,
   openPool,
   openProvider,
+  PostgresLockProvider,
   startPostgresProxy,
   usePostgres,
 } = require('./postgres')
@@ -169,6 +171,18 @@ test("a waiter inside Postgres is evicted for the application's own query", asyn
 
   await held.release()
   assert.equal(await (await outcome).release(), 'released')
+})
+
+test('pool.end() does not wait for a waiter inside Postgres', async (t) => {
+  const { rival, waitForWaiters } = setUp(t)
+  const pool = makePool(pg.url)
+  const provider = new PostgresLockProvider({ pool, answerTimeout: 20_000 })
+  t.after(() => provider.close({ timeout: 0 }))
+  const { key } = await rival.acquire(uniqueKey(), TTL)
+  startCall(provider, key)
+  await waitForWaiters(1)
+
+  await withTimeout(8000, pool.end()) // before the statement would end by itself
 })
 
 test('a wait inside Postgres that ends with the wait or the retryCount of its call keeps the connection', async (t) => {
