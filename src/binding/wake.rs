@@ -6,7 +6,9 @@
 
 use std::ffi::{CStr, c_void};
 use std::ptr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
+
+use quorlock_redis::IgnorePoison;
 
 use napi::{Error, Result, Status, sys};
 
@@ -75,7 +77,7 @@ impl EventLoopWaker {
             check_status(sys::napi_unref_threadsafe_function(env, raw))?;
         }
 
-        *waker.0.write().unwrap_or_else(PoisonError::into_inner) = Some(FunctionHandle(raw));
+        *waker.0.write().ignore_poison() = Some(FunctionHandle(raw));
         Ok(waker)
     }
 
@@ -112,7 +114,7 @@ impl EventLoopWaker {
 
     /// Runs `action` with the handle under the read lock, unless the environment has ended.
     fn with_handle(&self, action: impl FnOnce(sys::napi_threadsafe_function) -> sys::napi_status) {
-        if let Some(FunctionHandle(raw)) = &*self.0.read().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(FunctionHandle(raw)) = &*self.0.read().ignore_poison() {
             action(*raw);
         }
     }
@@ -133,5 +135,5 @@ fn check_status(status: sys::napi_status) -> Result<()> {
 unsafe extern "C" fn finalize(_env: sys::napi_env, finalize_data: *mut c_void, _hint: *mut c_void) {
     // SAFETY: `new` has created this pointer with `Arc::into_raw`, and Node.js calls the finalizer only once.
     let waker = unsafe { Arc::from_raw(finalize_data.cast::<EventLoopWaker>().cast_const()) };
-    *waker.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+    *waker.0.write().ignore_poison() = None;
 }

@@ -7,7 +7,9 @@
 
 use std::io::{Write, stderr};
 use std::process;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use quorlock_redis::IgnorePoison;
 
 use log::{LevelFilter, Log, Metadata, Record};
 
@@ -44,7 +46,7 @@ impl Log for StderrLogger {
             return;
         }
 
-        let mut dropped_lines = self.dropped_lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut dropped_lines = self.dropped_lines.lock().ignore_poison();
         let mut text = format_line(&record.args().to_string());
         if *dropped_lines > 0 {
             text.insert_str(0, &format_line(&format!("dropped {dropped_lines} lines, because stderr was full")));

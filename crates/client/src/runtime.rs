@@ -1,7 +1,9 @@
 //! The I/O thread, which runs a single-threaded tokio runtime. All engines and worker threads of a process share it.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use quorlock_redis::IgnorePoison;
 
 use tokio::runtime::{Builder, Handle};
 
@@ -9,7 +11,7 @@ static HANDLE: Mutex<Option<Handle>> = Mutex::new(None);
 
 /// Returns a handle for spawning tasks on the I/O thread, and starts the thread on first use.
 pub(super) fn handle() -> io::Result<Handle> {
-    let mut handle = HANDLE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut handle = HANDLE.lock().ignore_poison();
     if let Some(handle) = &*handle {
         return Ok(handle.clone());
     }

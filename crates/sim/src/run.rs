@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
+
+use quorlock_redis::IgnorePoison;
 
 use crate::coverage::Coverage;
 use crate::plan::generate::generate_plan;
@@ -128,7 +130,7 @@ fn find_violation(first: u64, count: u64, threads: u64) -> ExitCode {
 fn search(first: u64, count: u64, threads: u64, run_history: impl Fn(u64) -> Outcome + Sync) -> Summary {
     let next_seed = AtomicU64::new(first);
     let total = Mutex::new(Summary::default());
-    let lock_total = || total.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock_total = || total.lock().ignore_poison();
 
     std::thread::scope(|scope| {
         for _ in 0..threads {
@@ -146,7 +148,7 @@ fn search(first: u64, count: u64, threads: u64, run_history: impl Fn(u64) -> Out
         }
     });
 
-    total.into_inner().unwrap_or_else(PoisonError::into_inner)
+    total.into_inner().ignore_poison()
 }
 
 /// Runs one seed. Some seeds, and all that violate an invariant, must give the same history a second time.

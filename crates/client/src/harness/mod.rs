@@ -15,10 +15,11 @@ mod client;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorlock_core::{ClientId, Config, Engine, Instant, NodeStatus, ServerIdentity};
+use quorlock_redis::IgnorePoison;
 
 use crate::backend::Backends;
 use crate::clock::{Clock, ManualClock};
@@ -73,7 +74,7 @@ impl TestHarness {
 
     /// Locks the state, and removes clients that have closed.
     fn state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock().ignore_poison();
         state.clients.retain(HarnessClient::is_open);
         state
     }

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorlock_core::{EngineInput, NodeError, NodeErrorKind, ServerIdentity, Symptom};
 use quorlock_redis::{
-    ConnectProgress, Endpoint, Options, ReadyConnection, SentinelEvent, SentinelPool, address_changed, connect,
-    connect_timeout_error, resolve_with, watch_failovers,
+    ConnectProgress, Endpoint, IgnorePoison, Options, ReadyConnection, SentinelEvent, SentinelPool, address_changed,
+    connect, connect_timeout_error, resolve_with, watch_failovers,
 };
 use tokio::sync::Notify;
 use tokio::time::{Instant as TokioInstant, sleep, timeout, timeout_at};
@@ -377,5 +377,5 @@ impl Connector {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().ignore_poison()
 }

@@ -4,9 +4,10 @@
 //! still lead to the primary. They are stored for the whole process, and kept until the next announcement.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use crate::options::{Host, Options};
+use crate::poison::IgnorePoison;
 use crate::transport::dns::is_known_address;
 
 /// How many peers are remembered for each list of seeds.
@@ -17,7 +18,7 @@ type PeersBySeeds = BTreeMap<Vec<Host>, Vec<Host>>;
 static PEERS: Mutex<PeersBySeeds> = Mutex::new(BTreeMap::new());
 
 fn lock_peers() -> MutexGuard<'static, PeersBySeeds> {
-    PEERS.lock().unwrap_or_else(PoisonError::into_inner)
+    PEERS.lock().ignore_poison()
 }
 
 /// The peers that were last announced for these seeds.

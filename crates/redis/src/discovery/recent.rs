@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use redis::Value;
 use tokio::time::Instant;
 
 use crate::options::{Options, TlsOptions};
+use crate::poison::IgnorePoison;
 
 /// As long as one partition waits between two attempts.
 const MAX_AGE: Duration = Duration::from_millis(250);
@@ -26,7 +27,7 @@ struct Entry {
 static ENTRIES: Mutex<BTreeMap<SocketAddr, Entry>> = Mutex::new(BTreeMap::new());
 
 fn lock_entries() -> MutexGuard<'static, BTreeMap<SocketAddr, Entry>> {
-    ENTRIES.lock().unwrap_or_else(PoisonError::into_inner)
+    ENTRIES.lock().ignore_poison()
 }
 
 /// The server's recent replies. They are no older than an address from DNS may be, so a holder always asks for itself.

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorlock_core::{NodeError, NodeErrorKind, Symptom};
@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::error;
 use crate::options::{Host, IpFamily, Options};
+use crate::poison::IgnorePoison;
 
 /// After this long without a result, another query is started, and further ones at growing intervals. The system itself
 /// repeats a lost query only after five seconds, and perhaps on a path that stays dead.
@@ -109,7 +110,7 @@ static DNS_CACHE: Mutex<DnsCache> =
     Mutex::new(DnsCache { pending: BTreeMap::new(), results: BTreeMap::new(), last_addresses: BTreeMap::new() });
 
 fn lock_cache() -> MutexGuard<'static, DnsCache> {
-    DNS_CACHE.lock().unwrap_or_else(PoisonError::into_inner)
+    DNS_CACHE.lock().ignore_poison()
 }
 
 /// Whether `ip` is among the last known addresses of `host`. Starts no lookup.

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorlock_core::{NodeError, NodeErrorKind, Symptom};
@@ -24,6 +24,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::options::TlsOptions;
+use crate::poison::IgnorePoison;
 
 pub(crate) const NO_TLS_MESSAGE: &str = "the server does not use TLS";
 
@@ -187,7 +188,7 @@ struct TrustStore {
 
 impl TrustStore {
     fn load_cached(pem: &str, provider: &Arc<CryptoProvider>) -> Result<Arc<Self>, NodeError> {
-        let mut cache = CA_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = CA_CACHE.lock().ignore_poison();
         cache.retain(|entry| entry.parsed_at.elapsed() < CA_CACHE_TTL);
         if let Some(entry) = cache.iter().find(|entry| entry.pem == pem) {
             return Ok(entry.store.clone());
