@@ -75,7 +75,7 @@ pub(crate) enum Step<'a> {
 /// Writes the line for [`log_call!`]. A call is named by its slot and generation, which are unique within an engine.
 #[cold]
 pub(crate) fn write_step(call: SlotId, keys: &Keys, step: Step<'_>) {
-    log::debug!("{} (call {}.{}) {step}", QuotedKeys(keys), call.slot, call.generation);
+    log::debug!("{} (call {}.{}) {step}", quote_keys(keys), call.slot, call.generation);
 }
 
 /// Logs that a node's vote now counts, or why it does not.
@@ -96,7 +96,7 @@ impl Display for Step<'_> {
             Self::AwaitsNodes => f.write_str("waits until the nodes are connected and ready to vote"),
             Self::AwaitsAdmission => f.write_str("waits because this process has too many rounds in flight"),
             Self::Yields(period) => write!(f, "sleeps for {} ms to yield to other processes", period.as_millis()),
-            Self::RoundFailed { round, votes } => write!(f, "failed in round {round}: {}", Votes(votes)),
+            Self::RoundFailed { round, votes } => write!(f, "failed in round {round}: {}", list_votes(votes)),
             Self::Sleeps { limit, is_queued: true } => {
                 write!(f, "sleeps in the remote queue until it is notified, for at most {} ms", limit.as_millis())
             }
@@ -110,7 +110,7 @@ impl Display for Step<'_> {
             Self::WokenByFreeKey => f.write_str("woke: the node with the remote queue says that the key is free"),
             Self::WokenByNode => f.write_str("woke: a node votes again"),
             Self::WokenByTimer(timer) => write!(f, "woke: {}", explain_timer(timer)),
-            Self::Acquired { round, votes } => write!(f, "acquired in round {round}: {}", Votes(votes)),
+            Self::Acquired { round, votes } => write!(f, "acquired in round {round}: {}", list_votes(votes)),
             Self::AcquiredByHandover => f.write_str("acquired by a handover from another call of this process"),
             Self::NotAccepted => f.write_str("gave the lock back: the event loop did not accept it in time"),
             Self::GaveUp { failure, rounds } => {
@@ -167,24 +167,20 @@ fn describe_release(result: ReleaseResult) -> &'static str {
 }
 
 /// Writes keys as string literals, so that quotes and control characters in them are escaped.
-struct QuotedKeys<'a>(&'a Keys);
-
-impl Display for QuotedKeys<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (index, key) in self.0.iter().enumerate() {
+fn quote_keys(keys: &Keys) -> impl Display {
+    fmt::from_fn(|f| {
+        for (index, key) in keys.iter().enumerate() {
             let separator = if index == 0 { "" } else { ", " };
             write!(f, "{separator}{key:?}")?;
         }
         Ok(())
-    }
+    })
 }
 
 /// Writes the vote of each node, without the holder's value.
-struct Votes<'a>(&'a [VoteReport]);
-
-impl Display for Votes<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (node, vote) in self.0.iter().enumerate() {
+fn list_votes(votes: &[VoteReport]) -> impl Display {
+    fmt::from_fn(|f| {
+        for (node, vote) in votes.iter().enumerate() {
             let separator = if node == 0 { "" } else { "; " };
             write!(f, "{separator}node {node} ")?;
 
@@ -197,5 +193,5 @@ impl Display for Votes<'_> {
             }
         }
         Ok(())
-    }
+    })
 }

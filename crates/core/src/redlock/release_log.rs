@@ -58,11 +58,10 @@ impl ReleaseLog {
             self.next_sweep = Some(now + SWEEP_INTERVAL);
         }
 
-        while let Some(oldest) = self.entries.front()
-            && (self.key_count > MAX_LOGGED_KEYS || oldest.expiry <= now)
+        while let Some(oldest) =
+            self.entries.pop_front_if(|oldest| self.key_count > MAX_LOGGED_KEYS || oldest.expiry <= now)
         {
             self.key_count -= oldest.keys.len();
-            self.entries.pop_front();
         }
 
         debug_assert!(!self.entries.is_empty() || self.key_count == 0, "`key_count` must match the entries");
