@@ -2,6 +2,7 @@
 // already, so that an error can name the variable that is wrong.
 
 import { type ArgError, argError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
+import { quote } from '../errors/describe'
 import type { UnknownObject } from '../errors/validate'
 import { loadNative } from '../runtime/load-native'
 import { DEFAULT_PORT, MAX_PORT } from './hosts'
@@ -26,6 +27,9 @@ const SERVICE_LINK_HINT =
 const REDIS_URL_HINT =
   '. REDIS_URL is set, but it is not read, because it often names a cache. If all your processes are to lock on that ' +
   'server, set QUORLOCK_NODES to the same value'
+
+/** A variable that is meant to name a numbered node, however it is spelled. The group is the number. */
+const NODE_VARIABLE = /^\s*REDIS[_-]?NODES?[_-]?(\d+)(?:[_-]*(?:HOST|HOSTNAME|URL|ADDR|ADDRESS|IP))?\s*$/i
 
 /** Like `findNodes`, but throws if no variable names a node. */
 export function nodesFromEnv(env: unknown): EnvNodes {
@@ -59,6 +63,7 @@ function readUrlList(env: UnknownObject, name: string): string | string[] | unde
 }
 
 function readNumberedNodes(env: UnknownObject): NumberedNode[] | undefined {
+  assertNoIgnoredNode(env)
   const password = readVariable(env, 'REDIS_PASSWORD')
 
   const nodes: NumberedNode[] = []
@@ -84,6 +89,31 @@ function readNumberedNodes(env: UnknownObject): NumberedNode[] | undefined {
 
   parseNodes(nodes, 'REDIS_NODE*', (i) => `REDIS_NODE${i + 1}_HOST`)
   return nodes
+}
+
+/** A node that we overlooked would be missing from the quorum, and nobody would notice until another one fails. */
+function assertNoIgnoredNode(env: UnknownObject): void {
+  const { MAX_NODES } = loadNative()
+
+  for (const name of Object.keys(env)) {
+    const digits = NODE_VARIABLE.exec(name)?.[1]
+    if (digits === undefined || typeof env[name] !== 'string' || readVariable(env, name) === undefined) continue
+
+    const n = Number(digits)
+    const shownName = /\s/.test(name) ? quote(name) : name
+    if (n < 1 || n > MAX_NODES) {
+      const expected = `not be set, because nodes are numbered from 1 to ${MAX_NODES}, beginning with REDIS_NODE1_HOST`
+      throw invalidArgRedacted(shownName, expected)
+    }
+
+    const hostVariable = `REDIS_NODE${n}_HOST`
+    if (readVariable(env, hostVariable) === undefined) {
+      throw invalidArgRedacted(
+        shownName,
+        `be named ${hostVariable} and hold a host name, or its node would be left out`,
+      )
+    }
+  }
 }
 
 function readPort(env: UnknownObject, name: string): number | undefined {
