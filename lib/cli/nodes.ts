@@ -6,7 +6,7 @@ import { connectNode } from '../admin/connection'
 import { type Keyspace, openKeyspace } from '../admin/keyspace'
 import { invalidArgPrivate, invalidArgRedacted } from '../errors/arguments'
 import { findNodes, missingNodesError } from '../options/env'
-import { validateKeyPrefix } from '../options/keys'
+import { assertNoEnvFileResidue, validateKeyPrefix } from '../options/keys'
 import { parseUrl, splitUrls } from '../options/node-urls'
 import { parseNodes, tagNodes, validateSharded } from '../options/nodes'
 import { findHashTag } from '../storage/partitions'
@@ -35,7 +35,8 @@ interface NodeInput {
 /** Connects to each node. A node that cannot be reached is part of the result too, with its `error`. */
 export function connectNodes(options: CommonOptions): Promise<Keyspace> {
   const { prefix = '', sharded = false } = options
-  const keyPrefix = validateKeyPrefix(prefix)
+  const keyPrefix = validateKeyPrefix(prefix, '--prefix')
+  assertNoEnvFileResidue('--prefix', keyPrefix)
   const { nodeConfigs, names } = parseNodes(resolveNodes(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
 
   if (sharded)

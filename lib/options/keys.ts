@@ -20,6 +20,16 @@ export const RESERVED_INFIX = 'quorlock:'
 /** A UTF-16 code unit takes at most this many bytes in UTF-8, so we need not count the bytes of a short key. */
 const MAX_BYTES_PER_UNIT = 3
 
+/** What one reader of an env file leaves in a value and another removes. The first match names the cause. */
+const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])[] = [
+  [/\r/, 'not contain a carriage return, which a file with Windows line endings (CRLF) leaves behind'],
+  [/\n/, 'not contain a line break, which a value that is read from a file often ends with'],
+  [/[\p{Cc}\u200b\ufeff]/u, 'not contain an invisible character, such as a tab or a byte order mark'],
+  [/^\s|\s$/, 'not begin or end with a space'],
+  [/^["'`‘’“”]|["'`‘’“”]$/, 'not begin or end with a quote, which docker run --env-file does not remove'],
+  [/\s#/, 'not contain " #", which begins a comment in an env file'],
+]
+
 const expectKey = () => `be a string of 1 to ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`
 
 /** Validates one key or an array of keys, and returns them as an array without duplicates. */
@@ -61,12 +71,26 @@ export function validateSameGroup(keys: readonly string[]): void {
 }
 
 /** The prefix follows the same rules as a key, except that it may be empty. */
-export function validateKeyPrefix(prefix: unknown): string {
+export function validateKeyPrefix(prefix: unknown, name = 'keyPrefix'): string {
   if (typeof prefix !== 'string') {
-    throw invalidArgType('keyPrefix', `be a string of at most ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`, prefix)
+    throw invalidArgType(name, `be a string of at most ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`, prefix)
   }
-  if (prefix !== '') validateKey(prefix, 'keyPrefix')
+  if (prefix !== '') validateKey(prefix, name)
   return prefix
+}
+
+/**
+ * Refuses a prefix or namespace that looks like the raw text of an env file, because its locks would not exclude those
+ * of a process that has parsed the same line. We do not trim it, because that would rename the keys silently.
+ */
+export function assertNoEnvFileResidue(name: string, prefix: string): void {
+  const [, expected] = ENV_FILE_RESIDUES.find(([pattern]) => pattern.test(prefix)) ?? []
+  if (expected === undefined) return
+
+  const error = invalidArgValue(name, expected, prefix)
+  error.message +=
+    '. Correct it where it is set. That renames the locks, so first stop any process that uses this value'
+  throw error
 }
 
 /** Validates a single key. This runs for every call, so it must stay cheap. */

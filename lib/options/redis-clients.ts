@@ -65,18 +65,24 @@ export function fromClient(label: string, client: ForeignClient): TranslatedOpti
  * silently, because locks need the same prefix in all processes, and some of them may not use such a client.
  */
 export function assertNoClientPrefix(nodes: unknown): void {
-  const prefix = [nodes]
-    .flat()
-    .map((node) => (isRedisClient(node) ? node.options : (node as UnknownObject))?.keyPrefix)
-    .find(Boolean)
+  const prefix = findClientPrefix(nodes)
   if (prefix === undefined) return
 
-  const hint = `pass ${quote(String(prefix))} to share locks with programs that lock through that client, or '' to use no prefix`
+  const hint = `pass ${quote(prefix)} to share locks with programs that lock through that client, or '' to use no prefix`
   throw invalidArgValue(
     'keyPrefix',
     `be given, because a client in nodes has a keyPrefix of its own (${hint})`,
     undefined,
   )
+}
+
+/** The `keyPrefix` of the first client among the nodes that has one. */
+export function findClientPrefix(nodes: unknown): string | undefined {
+  const prefix = [nodes]
+    .flat()
+    .map((node) => (isRedisClient(node) ? node.options : (node as UnknownObject))?.keyPrefix)
+    .find(Boolean)
+  return prefix === undefined ? undefined : String(prefix)
 }
 
 // -- ioredis

@@ -9,8 +9,9 @@ import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
 import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
 import { shareProviders } from './credentials'
+import { assertNoEnvFileResidue } from './keys'
 import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes, validateSharded } from './nodes'
-import { assertNoClientPrefix, isRedisClient } from './redis-clients'
+import { assertNoClientPrefix, findClientPrefix, isRedisClient } from './redis-clients'
 import { DEFAULT_RETRY, getTryPeriodMs, type RetryOptions, type RetryPolicy, resolveRetry } from './retry'
 import {
   allowedOptions,
@@ -75,6 +76,9 @@ type InstanceValues = OptionContext & { clientName: string | undefined; retryCou
   [Name in Exclude<OptionName<'Redlock'>, 'nodes' | 'clientName' | 'retryCount'>]: OptionValue<Name>
 }
 
+/** With this option, quorlock-redlock says that it has taken `keyPrefix` from a client that is not among the nodes. */
+const IS_CLIENT_PREFIX = Symbol.for('quorlock.isClientPrefix')
+
 /** Validates the options of the constructor, and applies their defaults. */
 export function parseOptions(input: unknown): Settings {
   const expected = "be an object with nodes, like { nodes: ['redis://localhost:6379'] }"
@@ -89,6 +93,8 @@ export function parseOptions(input: unknown): Settings {
 
   const values = applyDefaults(options, nodeConfigs.length)
   const { keyPrefix, sharded, maxTtl, defaultTtl, clientName } = values
+  // Locks in memory have no other process to disagree with.
+  if (fakeCluster === null && nodeConfigs[0]?.memory === undefined) checkPrefixSpelling(keyPrefix, options)
   if (sharded) validateSharded(nodeConfigs, keyPrefix)
   const retry = resolveRetry(options as RetryOptions, DEFAULT_RETRY) ?? DEFAULT_RETRY
 
@@ -127,6 +133,16 @@ export function parseOptions(input: unknown): Settings {
     hasOwnMaxHold: options.maxHold !== undefined,
     optionNames: REDLOCK_OPTION_NAMES,
   })
+}
+
+/** A client's own prefix is taken as it is, because programs that lock through that client use exactly that text. */
+function checkPrefixSpelling(keyPrefix: string, options: UnknownObject): void {
+  if (Reflect.get(options, IS_CLIENT_PREFIX) === true) return
+
+  const clientPrefix = findClientPrefix(options.nodes) ?? ''
+  if (clientPrefix !== '' && keyPrefix.startsWith(clientPrefix)) return
+
+  assertNoEnvFileResidue('keyPrefix', keyPrefix)
 }
 
 /** The settings of each partition of an instance with `sharded: true`. They differ only in their key prefix. */

@@ -7,6 +7,7 @@ import { BaseLockProvider } from '../calls/base-lock-provider'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { Emitter } from '../events/emitter'
+import { assertNoEnvFileResidue } from '../options/keys'
 import { parseOptions } from '../options/settings'
 import { getOptionNames } from '../options/table'
 import type * as api from '../types'
@@ -211,5 +212,6 @@ function validateNamespace(namespace: unknown): string {
   const expected = `be a string of at most ${MAX_NAMESPACE_BYTES} UTF-8 bytes`
   if (typeof namespace !== 'string') throw invalidArgType('namespace', expected, namespace)
   if (Buffer.byteLength(namespace) > MAX_NAMESPACE_BYTES) throw invalidArgValue('namespace', expected, namespace)
+  assertNoEnvFileResidue('namespace', namespace)
   return namespace
 }

@@ -7,6 +7,9 @@ import type { CompatibleRedisClient } from './types'
 
 const ONE_DAY_MS = 86_400_000
 
+/** Has quorlock accept a prefix that looks mistyped, because redlock has locked under exactly that text. */
+const IS_CLIENT_PREFIX = Symbol.for('quorlock.isClientPrefix')
+
 const NO_HASH_TAG =
   'quorlock needs all locks of a Redis Cluster on one server. Give Redlock a client of its own, with the option ' +
   "keyPrefix: '{locks}:'. This renames the keys, so in a rolling deployment, an old and a new process can both get " +
@@ -81,6 +84,7 @@ function openOnServers(clients: Clients, keyPrefix: string, databases: (number |
   return getSharedBackend(clients, String(databases), {
     nodes: clients.map((client, index) => toNode(client, databases[index])),
     keyPrefix,
+    ...{ [IS_CLIENT_PREFIX]: true },
     // A lock that nobody releases outlives its duration by this fraction, which matters for locks that last for hours.
     driftFactor: 0.001,
     // With a `maxTtl` of one day, the default would keep a restarted server from voting for that long.

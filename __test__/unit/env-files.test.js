@@ -1,0 +1,56 @@
+'use strict'
+
+// Slips in an env file must not move the locks or drop a node silently.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+const { nodesFromEnv } = require('../../dist/options/env')
+const { parseOptions } = require('../../dist/options/settings')
+const { PostgresLockProvider } = require('../../dist/postgres')
+
+const nodes = 'redis://127.0.0.1:1'
+const pool = { connect() {}, totalCount: 0 }
+
+for (const [prefix, cause] of [
+  ['"shop:"', 'quote'],
+  ["'shop:'", 'quote'],
+  ['shop:\r', 'carriage return'],
+  ['shop:\n', 'line break'],
+  ['\ufeffshop:', 'invisible'],
+  ['shop: ', 'space'],
+  ['shop: # production', 'comment'],
+]) {
+  test(`the prefix or namespace ${JSON.stringify(prefix)} is refused with its cause`, () => {
+    const refusal = (name) => ({ code: 'ERR_INVALID_ARG_VALUE', message: new RegExp(`^${name} must [^;]*${cause}`) })
+    assert.throws(() => parseOptions({ nodes, keyPrefix: prefix }), refusal('keyPrefix'))
+    assert.throws(() => new PostgresLockProvider({ pool, namespace: prefix }), refusal('namespace'))
+  })
+}
+
+test("an unusual prefix is kept if it is well-formed, a client's own, or for locks in memory", () => {
+  for (const options of [
+    { nodes, keyPrefix: "bob's shop:" },
+    { nodes: { host: '127.0.0.1', port: 1, keyPrefix: 'shop ' }, keyPrefix: 'shop ' },
+    { nodes: 'memory', keyPrefix: 'shop ' },
+  ]) {
+    assert.equal(parseOptions(options).native.keyPrefix, options.keyPrefix)
+  }
+})
+
+for (const name of [
+  'REDIS_NODE0_HOST',
+  'REDIS_NODE16_HOST',
+  'REDIS_NODE02_HOST',
+  'REDIS_NODE_2_HOST',
+  'REDIS_NODE2_URL',
+]) {
+  test(`${name} is refused by name, and not ignored`, () => {
+    const env = { REDIS_NODE1_HOST: 'a', [name]: 's3cret' }
+    assert.throws(() => nodesFromEnv(env), { message: new RegExp(`^${name} must (?!.*s3cret)`) })
+  })
+}
+
+test('variables that drop no node are left alone', () => {
+  const others = { REDIS_NODE0_HOST: '', REDIS_NODE1_URL: 'redis://a', REDIS_NODE_0_SERVICE_HOST: 'b' }
+  assert.deepEqual(nodesFromEnv({ REDIS_NODE1_HOST: 'a', ...others }), [{ host: 'a', port: 6379 }])
+})
