@@ -1,13 +1,8 @@
 'use strict'
 
-const { before, test } = require('node:test')
+const { test } = require('node:test')
 const assert = require('node:assert/strict')
-
-let runCommand
-
-before(async () => {
-  ;({ runCommand } = await import('../../scripts/support/command.mjs'))
-})
+const { runCommand } = require('../../scripts/support/command.mjs')
 
 const search = (scope) => runCommand('node', ['scripts/model-check.mjs', scope])
 

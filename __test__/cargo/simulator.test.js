@@ -2,14 +2,9 @@
 
 // The command line of the simulator. The limit and the exit code of a tolerant search are tested in crates/sim/src/run.rs.
 
-const { before, test } = require('node:test')
+const { test } = require('node:test')
 const assert = require('node:assert/strict')
-
-let runCommand
-
-before(async () => {
-  ;({ runCommand } = await import('../../scripts/support/command.mjs'))
-})
+const { runCommand } = require('../../scripts/support/command.mjs')
 
 const simulate = (...args) => runCommand('node', ['scripts/sim.mjs', ...args])
 

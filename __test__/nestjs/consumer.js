@@ -7,6 +7,7 @@ const { execFileSync } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { installed, root } = require('../e2e/package/packed')
+const { runCommand } = require('../../scripts/support/command.mjs')
 
 const sources = path.join(__dirname, 'app')
 const tsc = path.join(root, 'node_modules', 'typescript-latest', 'bin', 'tsc')
@@ -87,7 +88,6 @@ const LIMIT_MS = 270_000
 
 /** Runs a program that has its own tests, and returns its output. If the program fails or hangs, the error shows that output. */
 async function runNode(args, { cwd, env }) {
-  const { runCommand } = await import('../../scripts/support/command.mjs')
   // Without NODE_TEST_CONTEXT the program does not report its tests to the runner of this test.
   const given = { ...env, NODE_TEST_CONTEXT: undefined }
   const { code, output, timedOut } = await runCommand(process.execPath, args, { cwd, env: given, timeoutMs: LIMIT_MS })

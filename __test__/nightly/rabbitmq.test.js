@@ -12,6 +12,7 @@ const { buildService } = require('../e2e/recipes/build')
 const { createRedlock } = require('../helpers/quorlock')
 const { PATIENT } = require('../helpers/timeouts')
 const { Child } = require('../../testbed/child')
+const { startRabbitmq } = require('../../testbed/rabbitmq.mjs')
 const { RedisServer } = require('../../testbed/redis-server')
 const { resolveIn } = require('../../testbed/peers')
 const { waitFor, withTimeout } = require('../../testbed/wait')
@@ -29,10 +30,9 @@ let channel
 let main
 
 before(async () => {
-  const { startRabbitmq } = await import('../../testbed/rabbitmq.mjs')
   broker = await startRabbitmq()
 
-  main = path.join(await buildService(['main.ts'], [PAGE]), 'main.js')
+  main = path.join(buildService(['main.ts'], [PAGE]), 'main.js')
   fs.writeFileSync(main, fs.readFileSync(main, 'utf8').replace('amqp://localhost:5672', broker.url))
 
   const [, setPolicy] = /^```sh\n(.*?)^```$/ms.exec(fs.readFileSync(path.join(root, PAGE), 'utf8'))

@@ -6,6 +6,7 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { getClockSkipReason } = require('../helpers/clock-shim')
 const { compareWithRealServer } = require('../helpers/simulated-server')
+const { buildMutants } = require('../../scripts/support/mutants.mjs')
 
 // The planted bugs that affect the server rather than the client.
 const mistakes = [
@@ -29,7 +30,6 @@ const options = { skip: getClockSkipReason() }
 
 for (const mutant of mistakes) {
   test(`the comparison with a real Redis server detects the planted bug ${mutant}`, options, async (t) => {
-    const { buildMutants } = await import('../../scripts/support/mutants.mjs')
     const { code, output } = await compareWithRealServer(t, await buildMutants('sim'), mutant)
     assert.equal(code, 1, output)
     assert.match(output, /^seed \d+: /)

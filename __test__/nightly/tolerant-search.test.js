@@ -4,10 +4,10 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
+const { runCommand } = require('../../scripts/support/command.mjs')
 
 for (const mutant of ['NotifiedWaiterUnwatched', 'FailingWaiterIsRival', 'LastCopyOutvoted']) {
   test(`a tolerant search of 100,000 seeds fails for the mutant ${mutant}, and replays a seed`, async () => {
-    const { runCommand } = await import('../../scripts/support/command.mjs')
     const args = ['scripts/sim.mjs', '--seeds', '100000', '--tolerate-rare', '--mutant', mutant]
     const { code, output } = await runCommand('node', args)
 

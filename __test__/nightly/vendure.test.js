@@ -13,6 +13,7 @@ const { Child } = require('../../testbed/child')
 const { Cluster } = require('../../testbed/cluster')
 const { loadTool } = require('../../testbed/peers')
 const { freePort } = require('../../testbed/ports')
+const { startPostgres } = require('../../testbed/postgres.mjs')
 const { waitFor } = require('../../testbed/wait')
 
 const [{ code: recipe }] = readSamples(['docs/recipes/vendure.md'])
@@ -35,13 +36,12 @@ class Shop {
 
   static async open(t, plugin) {
     const shop = new Shop()
-    const { startPostgres } = await import('../../testbed/postgres.mjs')
     shop.postgres = await startPostgres()
     shop.db = new (loadTool('pg').Pool)({ connectionString: shop.postgres.url })
     shop.redis = await Cluster.start(3)
     t.after(() => shop.close())
 
-    shop.folder = await compile(plugin)
+    shop.folder = compile(plugin)
     shop.chargesFile = path.join(shop.folder, 'charges')
     shop.arrivalsFile = path.join(shop.folder, 'arrivals')
     fs.writeFileSync(shop.chargesFile, '')
@@ -176,10 +176,10 @@ class Shop {
   }
 }
 
-/** Compiles the plugin as a Vendure project does, and resolves with that project's folder. */
-async function compile(plugin) {
+/** Compiles the plugin as a Vendure project does, and returns that project's folder. */
+function compile(plugin) {
   const packages = { '.': ['@types'], 'testbed/packages/vendure': ['@nestjs', '@vendure', 'rxjs'] }
-  const { folder, missing } = await makeWorkspace(packages)
+  const { folder, missing } = makeWorkspace(packages)
   assert.deepEqual(missing, [], 'run "npm run setup -- vendure" first')
 
   fs.writeFileSync(path.join(folder, 'package.json'), '{}')

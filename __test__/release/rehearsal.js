@@ -7,6 +7,7 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const { test } = require('node:test')
+const { runCommand } = require('../../scripts/support/command.mjs')
 const { useCluster } = require('../../testbed/cluster')
 const { checkQuickStart } = require('../e2e/docs/quick-start')
 const { root, temporaryFolder } = require('../e2e/package/packed')
@@ -97,7 +98,6 @@ function linkProgramsWithoutRust() {
 /** Returns a function that runs a command in `cwd`, and resolves with its output if it succeeds. */
 function runIn(cwd, env = {}) {
   return async (program, ...args) => {
-    const { runCommand } = await import('../../scripts/support/command.mjs')
     console.log('$', program, ...args)
 
     const { code, output } = await runCommand(program, args, { cwd, env, errors: true, timeoutMs: COMMAND_TIMEOUT_MS })

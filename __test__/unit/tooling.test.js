@@ -9,6 +9,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const { scripts } = require('../../package.json')
+const { plantMutants } = require('../../scripts/support/mutants.mjs')
 
 const ROOT = path.join(__dirname, '..', '..')
 const read = (file) => fs.readFileSync(path.join(ROOT, file), 'utf8')
@@ -129,7 +130,6 @@ test('the addon declares the same functions and types on every platform', () => 
   }
 })
 
-test('every mutant still fits the code that it changes, so the nightly run can plant it', async () => {
-  const { plantMutants } = await import('../../scripts/support/mutants.mjs')
+test('every mutant still fits the code that it changes, so the nightly run can plant it', () => {
   assert.doesNotThrow(plantMutants)
 })

@@ -27,8 +27,8 @@ Object.assign(process.env, secrets)
 let folder
 let certificates
 
-before(async () => {
-  folder = (await makeWorkspace()).folder
+before(() => {
+  folder = makeWorkspace().folder
   certificates = makeCertificates()
 
   for (const sample of samples) saveSample(folder, sample, withPatientTimeouts(sample.code))

@@ -22,8 +22,8 @@ describe('the script of the crontab recipe', { skip: process.platform === 'win32
   const cluster = useCluster(3)
   let folder
 
-  before(async () => {
-    ;({ folder } = await makeWorkspace())
+  before(() => {
+    ;({ folder } = makeWorkspace())
   })
 
   beforeEach(() => cluster.all('FLUSHALL'))

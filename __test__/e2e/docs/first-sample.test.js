@@ -10,6 +10,7 @@ const path = require('node:path')
 const { test } = require('node:test')
 const { linkAll, projectOf, runNode } = require('../../nestjs/consumer')
 const { pack, root, temporaryFolder } = require('../package/packed')
+const { runCommand } = require('../../../scripts/support/command.mjs')
 const { useCluster } = require('../../../testbed/cluster')
 const { waitFor, withTimeout } = require('../../../testbed/wait')
 const {
@@ -40,7 +41,6 @@ const cluster = useCluster(3)
 
 /** @returns {Promise<{ shop: string, build: () => Promise<string> }>} the folder of a new application */
 async function makeApplication(options) {
-  const { runCommand } = await import('../../../scripts/support/command.mjs')
   const all = ['new', 'shop', '--package-manager=npm', '--skip-git', ...options]
   const env = { CI: '1' } // asks no questions
   if (version === undefined) {

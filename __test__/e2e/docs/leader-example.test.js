@@ -66,7 +66,7 @@ before(async () => {
   const comments = source.replaceAll(/^ \* ?/gm, '')
   const [, decorator, example] = comments.match(/@example\nWrite `(.+)` above this provider:\n```ts\n(.+?)```/s)
 
-  const { folder } = await makeWorkspace()
+  const { folder } = makeWorkspace()
   fs.writeFileSync(
     path.join(folder, 'relay.ts'),
     `import type { Lock } from 'quorlock'

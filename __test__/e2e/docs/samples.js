@@ -6,8 +6,8 @@
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
-const { pathToFileURL } = require('node:url')
 const { PATIENT } = require('../../helpers/timeouts')
+const { copyPackage } = require('../../../scripts/support/copy-package.mjs')
 
 const root = path.join(__dirname, '../../..')
 
@@ -70,11 +70,10 @@ function readSamples(pages = listPages()) {
 }
 
 /** Creates the project with these `packages`. `missing` names those that are not installed on this machine. */
-async function makeWorkspace(packages = installed) {
+function makeWorkspace(packages = installed) {
   // A symbolic link in the path of the temporary folder would give one module two names.
   const folder = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-docs-')))
   process.on('exit', () => fs.rmSync(folder, { recursive: true, force: true }))
-  const { copyPackage } = await import(pathToFileURL(path.join(root, 'scripts/support/copy-package.mjs')).href)
   copyPackage(path.relative(root, folder))
 
   const missing = []

@@ -119,7 +119,7 @@ describe('the code samples of the documentation', () => {
   let postgres
 
   before(async () => {
-    workspace = await makeWorkspace()
+    workspace = makeWorkspace()
     assert.deepEqual(workspace.missing, [], 'The samples need these packages, which are not installed.')
     if (programs.some(({ code }) => USES_POSTGRES.test(code))) {
       postgres = await require('../../integration/fallback/postgres').startPostgres()

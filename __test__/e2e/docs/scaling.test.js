@@ -13,7 +13,7 @@ test('the documented sample with sharded: true locks a key and a group of keys o
   const [sample, ...others] = readSamples(['docs/operations/scaling.md'])
   assert.deepEqual(others, [])
   const { servers } = await startSharded(t)
-  const { folder } = await makeWorkspace({})
+  const { folder } = makeWorkspace({})
   const code = withPatientTimeouts(sample.code).replace('redis://cluster-1:6379', servers[0].url)
 
   const child = new Child(saveSample(folder, sample, code))

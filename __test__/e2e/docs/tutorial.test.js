@@ -269,7 +269,7 @@ async function loseMajority(reader) {
 }
 
 test('following the tutorial step by step produces exactly the output that it shows', async (t) => {
-  const { folder } = await makeWorkspace()
+  const { folder } = makeWorkspace()
   const reader = new Reader(t, folder)
 
   await createShop(reader)

@@ -8,6 +8,7 @@ const path = require('node:path')
 const { after, before, beforeEach, test } = require('node:test')
 const { Pool, startPostgres } = require('../../integration/fallback/postgres')
 const { pack, root, temporaryFolder } = require('../package/packed')
+const { runCommand } = require('../../../scripts/support/command.mjs')
 const { Child } = require('../../../testbed/child')
 const { Cluster } = require('../../../testbed/cluster')
 const { freePort } = require('../../../testbed/ports')
@@ -52,7 +53,6 @@ after(async () => {
 
 /** The copy includes node_modules, so that npm needs no registry. */
 async function installExample() {
-  const { runCommand } = await import('../../../scripts/support/command.mjs')
   fs.cpSync(path.join(root, 'examples/inventory'), folder, { recursive: true, verbatimSymlinks: true })
 
   const install = ['install', '--offline', '--include=dev', '--no-audit', pack().tarball]

@@ -9,16 +9,15 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { before, describe, test } = require('node:test')
 const { loadNative } = require('../../../dist/runtime/load-native')
+const { sizeLimitBytes } = require('../../../scripts/support/addon.mjs')
 const { installed, linksIn, pack, root } = require('./packed')
 
 describe('the packed package', () => {
-  let support
   let files
   let tarball
   let folder
 
-  before(async () => {
-    support = await import('../../../scripts/support/addon.mjs')
+  before(() => {
     ;({ files, tarball } = pack())
     folder = installed()
   })
@@ -53,7 +52,7 @@ describe('the packed package', () => {
 
   test('the native addon in the npm package is below its size limit', () => {
     for (const { path: name, size } of files.filter((file) => file.path.endsWith('.node'))) {
-      assert.ok(size < support.sizeLimitBytes, `${name} has ${size} bytes`)
+      assert.ok(size < sizeLimitBytes, `${name} has ${size} bytes`)
     }
   })
 

@@ -7,7 +7,7 @@ const { execFileSync, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { before, beforeEach, describe, test } = require('node:test')
-const { pathToFileURL } = require('node:url')
+const { validateAddons } = require('../../../scripts/release/addons.mjs')
 const { linksIn, root, temporaryFolder } = require('./packed')
 
 const elf = (machine, text) => header('\x7fELF', (file) => file.writeUInt16LE(machine, 18), text)
@@ -41,13 +41,13 @@ function header(magic, fill, text = '') {
   return file
 }
 
-test("a tarball from `npm pack` in a clone has no install scripts, and the clone's package.json stays unchanged", async () => {
+test("a tarball from `npm pack` in a clone has no install scripts, and the clone's package.json stays unchanged", () => {
   const [clone, project] = [temporaryFolder('clone'), temporaryFolder('project')]
   const sources = ['index.js', 'lib', 'packages', 'scripts', 'testbed/programs.mjs', 'src', 'crates']
   for (const name of ['package.json', 'Cargo.toml', 'Cargo.lock', ...sources])
     fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true })
   fs.cpSync(path.join(root, 'dist'), path.join(clone, 'dist'), { recursive: true }) // last, so that it is up to date
-  const { addonPath } = await import(pathToFileURL(path.join(clone, 'scripts/support/addon.mjs')).href)
+  const { addonPath } = require(path.join(clone, 'scripts/support/addon.mjs'))
   fs.mkdirSync(path.join(clone, 'native'))
   fs.writeFileSync(addonPath(), addons['linux-x64-gnu']) // so there is nothing to compile
   const npm = (...words) => execFileSync('npm', words, { cwd: project, encoding: 'utf8', stdio: 'pipe' })
@@ -64,7 +64,6 @@ test("a tarball from `npm pack` in a clone has no install scripts, and the clone
 describe('packing a release', () => {
   const licenceFiles = ['THIRD_PARTY_LICENSES', 'crates.cdx.json']
   let folder
-  let validateAddons
 
   const write = (platform, content) => fs.writeFileSync(path.join(folder, `quorlock.${platform}.node`), content)
   const pack = (cwd, repository = 'someone/quorlock') => {
@@ -88,8 +87,7 @@ describe('packing a release', () => {
     return released
   }
 
-  before(async () => {
-    validateAddons = (await import('../../../scripts/release/addons.mjs')).validateAddons
+  before(() => {
     folder = temporaryFolder('addons')
   })
 

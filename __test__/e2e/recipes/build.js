@@ -11,11 +11,11 @@ const { compile } = require('../../../testbed/compilers')
 const copied = path.join(root, 'examples/recipes')
 
 /**
- * Resolves with the folder of the compiled `files`, which may be, or import, the named samples of `pages`. `packages`
+ * Returns the folder of the compiled `files`, which may be, or import, the named samples of `pages`. `packages`
  * replaces the packages that `makeWorkspace` installs.
  */
-async function buildService(files, pages = [], packages = undefined) {
-  const { folder } = await makeWorkspace(packages)
+function buildService(files, pages = [], packages = undefined) {
+  const { folder } = makeWorkspace(packages)
   for (const code of [path.join(__dirname, 'service'), copied]) fs.cpSync(code, folder, { recursive: true })
   for (const { name, code } of readSamples(pages)) {
     if (name) fs.writeFileSync(path.join(folder, name), code)

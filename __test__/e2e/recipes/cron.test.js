@@ -14,8 +14,8 @@ const { waitFor, withTimeout } = require('../../../testbed/wait')
 const cluster = useCluster(3)
 
 /** Starts processes that run the sample every second, after `edit` has changed its code. */
-async function startSample(t, count, edit = (code) => code) {
-  const { folder } = await makeWorkspace()
+function startSample(t, count, edit = (code) => code) {
+  const { folder } = makeWorkspace()
   const { code } = readSamples(['docs/guide/scheduled-jobs.md']).find(({ name }) => name === 'report.mjs')
   const file = path.join(folder, 'cron.js')
   const nodes = cluster.urls.map((url) => new URL(url).host)
@@ -27,7 +27,7 @@ async function startSample(t, count, edit = (code) => code) {
 }
 
 test('with the documented node-cron recipe, only one of three processes executes each scheduled run', async (t) => {
-  const children = await startSample(t, 3)
+  const children = startSample(t, 3)
   const ticks = () => children.flatMap(({ stdout }) => stdout.match(/^report .*$/gm) ?? [])
   await waitFor(() => ticks().length >= 4, { deadline: 60_000, what: 'four ticks have run' })
   assert.equal(new Set(ticks()).size, ticks().length)
@@ -41,7 +41,7 @@ test('with the documented node-cron recipe, a tick stays taken after its process
     await redlock.close()`
 
   for (const expected of ['true\n', 'false\n']) {
-    const [child] = await startSample(t, 1, (code) => code + ending)
+    const [child] = startSample(t, 1, (code) => code + ending)
     const { stdout, stderr } = await withTimeout(60_000, child.ended, 'the sample')
     assert.equal(stdout, expected, stderr)
   }

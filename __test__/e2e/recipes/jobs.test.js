@@ -81,7 +81,7 @@ describe('the recipes in examples/recipes', () => {
   const effectsOf = {}
 
   before(async () => {
-    folder = await buildService(['replica.ts'], ['docs/guide/semaphores.md'])
+    folder = buildService(['replica.ts'], ['docs/guide/semaphores.md'])
 
     const postgres = await startPostgres()
     suite.after(() => postgres.stop())

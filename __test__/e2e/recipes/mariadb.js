@@ -1,6 +1,7 @@
 'use strict'
 
 const { writeFileSync } = require('node:fs')
+const { Server } = require('../../../testbed/server.mjs')
 
 /**
  * Starts a MariaDB server on a unix socket. It needs no accounts, because its folder is closed to others, and no system
@@ -8,8 +9,7 @@ const { writeFileSync } = require('node:fs')
  *
  * @returns {Promise<{ url: string, stop(): Promise<void> }>}
  */
-async function startMariadb() {
-  const { Server } = await import('../../../testbed/server.mjs')
+function startMariadb() {
   return Server.start('mariadb', async (server) => {
     const socket = server.path('mariadb.sock')
     const init = server.path('init.sql')

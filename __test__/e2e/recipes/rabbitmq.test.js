@@ -6,8 +6,8 @@ const { test } = require('node:test')
 const { buildService } = require('./build')
 
 for (const version of [10, 11, 12]) {
-  test(`the samples of the RabbitMQ recipe compile with Nest ${version}`, async () => {
+  test(`the samples of the RabbitMQ recipe compile with Nest ${version}`, () => {
     const packages = { '.': ['@types'], [`testbed/packages/nest-${version}`]: ['@nestjs', 'reflect-metadata', 'rxjs'] }
-    await buildService(['main.ts'], ['docs/recipes/rabbitmq.md'], packages)
+    buildService(['main.ts'], ['docs/recipes/rabbitmq.md'], packages)
   })
 }

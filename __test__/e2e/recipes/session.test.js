@@ -14,8 +14,8 @@ const { useCluster } = require('../../../testbed/cluster')
 const cluster = useCluster(3)
 const store = useCluster(1)
 let built
-before(async () => {
-  built = await buildService(['sessions.ts'])
+before(() => {
+  built = buildService(['sessions.ts'])
 })
 
 async function startApplications(t, setup) {

@@ -34,7 +34,7 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
 
   before(async () => {
     const services = ['shop.service.ts', 'checkout.service.ts', 'cart.service.ts', 'product.service.ts', 'product.ts']
-    built = await buildService(services, [TRANSACTIONS_PAGE, 'docs/guide/read-write-locks.md'])
+    built = buildService(services, [TRANSACTIONS_PAGE, 'docs/guide/read-write-locks.md'])
     requireInProject = createRequire(path.join(built, 'main.js'))
 
     const postgres = await startPostgres()

@@ -8,6 +8,7 @@ const fs = require('node:fs')
 const { after, before, describe, test } = require('node:test')
 const { countAdvisoryLocks, countWaiters, openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
+const { Server } = require('../../../testbed/server.mjs')
 const { sleep } = require('../../../testbed/wait')
 
 const pg = usePostgres()
@@ -21,8 +22,7 @@ const PORT = 6432 // a part of the socket's name, nothing more
  * @param {object} [timeouts] further settings of PgBouncer
  * @returns {Promise<{ url: string, stop(): Promise<void> }>}
  */
-async function startPgbouncer(url, poolMode, connections, timeouts) {
-  const { Server } = await import('../../../testbed/server.mjs')
+function startPgbouncer(url, poolMode, connections, timeouts) {
   const { username, pathname, searchParams } = new URL(url.replace('@/', '@localhost/'))
   const database = pathname.slice(1)
   const launch = async (server) => {

@@ -5,12 +5,8 @@
 const { before, after } = require('node:test')
 const { Pool, Client } = require('../../../testbed/peers').loadTool('pg')
 const { PostgresLockProvider } = require('../../../dist/postgres')
+const { startPostgres } = require('../../../testbed/postgres.mjs')
 const { TcpProxy } = require('../../../testbed/proxy')
-
-async function startPostgres() {
-  const { startPostgres: start } = await import('../../../testbed/postgres.mjs')
-  return start()
-}
 
 /** Runs a Postgres server for the tests of this file. Its `url` is set once the tests start. */
 function usePostgres() {

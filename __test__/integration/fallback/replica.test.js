@@ -9,11 +9,11 @@ const fs = require('node:fs')
 const { before, after, test } = require('node:test')
 const { openProvider } = require('./postgres')
 const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
+const { Server } = require('../../../testbed/server.mjs')
 
 let replica
 
 before(async () => {
-  const { Server } = await import('../../../testbed/server.mjs')
   const launch = async (server) => {
     const data = server.path('data')
     const options = ['--username', 'test', '--auth', 'trust', '--encoding', 'UTF8', '--locale', 'C', '--no-sync']

@@ -11,15 +11,15 @@ const path = require('node:path')
 const { describe, test } = require('node:test')
 const assert = require('node:assert/strict')
 const cjs = require('../../..')
+const { copyFiles } = require('../../../scripts/support/copy-package.mjs')
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
 const { getRedisSkipReason } = require('../../../testbed/redis-server')
 const { uniqueKey } = require('../../helpers/quorlock')
 const { withTimeout } = require('../../../testbed/wait')
 
-/** Another installation, as a dependency of an application may bring it. Resolves with the path of its entry. */
-async function install(t) {
-  const { copyFiles } = await import('../../../scripts/support/copy-package.mjs')
+/** Another installation, as a dependency of an application may bring it. Returns the path of its entry. */
+function install(t) {
   const copy = fs.mkdtempSync(path.join(os.tmpdir(), 'quorlock-copy-'))
   t.after(() => fs.rmSync(copy, { recursive: true, force: true }))
   copyFiles(copy)
@@ -27,7 +27,7 @@ async function install(t) {
 }
 
 test("two copies of the package in one thread share in-memory locks and recognise each other's errors", async (t) => {
-  const packages = [cjs, require(await install(t))]
+  const packages = [cjs, require(install(t))]
   assert.notEqual(packages[0].Redlock, packages[1].Redlock)
   const [one, other] = packages.map(({ Redlock }) => new Redlock({ nodes: 'memory' }))
   const key = uniqueKey()
@@ -42,8 +42,8 @@ test("two copies of the package in one thread share in-memory locks and recognis
   await Promise.all([one.close(), other.close({ timeout: 0 })])
 })
 
-test('a FallbackLock refuses a part from another copy of the package, and says so', async (t) => {
-  const other = require(await install(t))
+test('a FallbackLock refuses a part from another copy of the package, and says so', (t) => {
+  const other = require(install(t))
   const [redlock, fallback] = [cjs, other].map(({ Redlock }) => new Redlock({ nodes: 'memory' }))
   t.after(() => Promise.all([redlock.close(), fallback.close()]))
 
@@ -51,7 +51,7 @@ test('a FallbackLock refuses a part from another copy of the package, and says s
   assert.throws(() => new cjs.FallbackLock(fallback, 'local'), { name: 'TypeError', message: /another copy/ })
 })
 
-test('two copies of the package share in-memory locks even if /proc cannot be read', async (t) => {
+test('two copies of the package share in-memory locks even if /proc cannot be read', (t) => {
   const script = `
     const fs = require('node:fs')
     const { readFileSync } = fs
@@ -61,7 +61,7 @@ test('two copies of the package share in-memory locks even if /proc cannot be re
       .then(() => other.acquire('key', 5000, { wait: 0 }))
       .catch((error) => console.log(error.name))
       .finally(() => Promise.all([one.close({ timeout: 0 }), other.close({ timeout: 0 })]))`
-  const args = ['--eval', script, require.resolve('../../..'), await install(t)]
+  const args = ['--eval', script, require.resolve('../../..'), install(t)]
   assert.equal(execFileSync(process.execPath, args, { encoding: 'utf8' }), 'LockContendedError\n')
 })
 

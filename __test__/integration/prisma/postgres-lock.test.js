@@ -14,8 +14,8 @@ const { generateClient } = require('./generate')
 const server = usePostgres()
 
 /** The client for `schema.prisma`. It is generated in a temporary project. */
-async function makeClient(url) {
-  const { folder } = await makeWorkspace({ 'testbed/packages/tools': ['@prisma'] })
+function makeClient(url) {
+  const { folder } = makeWorkspace({ 'testbed/packages/tools': ['@prisma'] })
   fs.copyFileSync(path.join(__dirname, 'schema.prisma'), path.join(folder, 'schema.prisma'))
   generateClient(folder)
   const { PrismaClient } = require(path.join(folder, 'client'))
@@ -26,7 +26,7 @@ async function makeClient(url) {
 }
 
 test('fifty concurrent Prisma transactions under a Postgres lock lose no update', async (t) => {
-  const prisma = await makeClient(server.url)
+  const prisma = makeClient(server.url)
   t.after(() => prisma.$disconnect())
   const { provider, pool } = openProvider(t, server.url)
   await pool.query('CREATE TABLE "Stock" (id int PRIMARY KEY, "left" int NOT NULL)')

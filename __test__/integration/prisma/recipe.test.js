@@ -25,7 +25,7 @@ const withLongTimeouts = (code) =>
 
 /** Builds the page in a project of its own. Resolves with the samples' exports, and `load`, which imports a package there. */
 async function buildRecipe() {
-  const { folder } = await makeWorkspace({
+  const { folder } = makeWorkspace({
     '.': ['@types'],
     'testbed/packages/tools': ['@nestjs', '@nestjs-cls', '@prisma', 'nestjs-cls', 'reflect-metadata', 'rxjs'],
   })
