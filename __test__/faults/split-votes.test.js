@@ -46,10 +46,7 @@ test('exactly one of three simultaneous tryWithLock() calls runs its job, even w
     const key = uniqueKey()
     let runs = 0
     let skipped = 0
-    let othersSkipped
-    const areSkipped = new Promise((resolve) => {
-      othersSkipped = resolve
-    })
+    const { promise: areSkipped, resolve: othersSkipped } = Promise.withResolvers()
     const job = async () => {
       runs += 1
       await areSkipped

@@ -120,10 +120,7 @@ interface TrackedTick {
 /** Makes the shutdown wait for a tick until it ends. */
 export function trackTick(container: ModulesContainer, { redlockName, where }: Job): TrackedTick {
   const { runningTicks } = getApplicationState(container)
-  let end = () => {}
-  const ended = new Promise<void>((resolve) => {
-    end = resolve
-  })
+  const { promise: ended, resolve: end } = Promise.withResolvers<void>()
 
   const tick = { redlockName, where, isWaiting: true, ended }
   runningTicks.add(tick)

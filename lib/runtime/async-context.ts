@@ -22,10 +22,7 @@ export function captureAsyncContext(): <T>(task: () => Promise<T>) => Promise<T>
   const runInSnapshot = AsyncLocalStorage.snapshot()
   const pendingStarts: (() => void)[] = []
 
-  let resolveCapturedPromise: (thenable: object) => void
-  void new Promise((resolve) => {
-    resolveCapturedPromise = resolve
-  })
+  let resolveCapturedPromise: (thenable: object) => void = Promise.withResolvers().resolve
 
   const thenable = {
     // biome-ignore lint/suspicious/noThenProperty: this is the job of the captured promise

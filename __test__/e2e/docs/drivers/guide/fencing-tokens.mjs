@@ -45,10 +45,7 @@ export default {
     assert.equal(await stockOf('v1'), 0)
 
     // A process that does not notice the loss of its lock writes nothing.
-    let resume
-    const resumed = new Promise((resolve) => {
-      resume = resolve
-    })
+    const { promise: resumed, resolve: resume } = Promise.withResolvers()
     const paused = { transaction: (work) => resumed.then(() => db.transaction(work)) }
     const one = new TestRedlock({ fencing: true })
     one.on('lost', () => {}) // without a listener, the loss prints a warning
