@@ -1,13 +1,12 @@
 // A process of crowds.mjs. It sends the calls of one library, and reports when each of them held the key.
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { peers } from '../testbed/peers.js'
 import { serveTasks } from './forked.mjs'
 import { connectClients, OURS } from './libraries.mjs'
 import { now } from './processes.mjs'
 
-export const CLIENT_FILE = fileURLToPath(import.meta.url)
+export const CLIENT_FILE = import.meta.filename
 export const PEER = 'redis-semaphore'
 export const TTL_MS = 10_000
 

@@ -1,13 +1,12 @@
 // Measures how many different keys a library locks per second. Each library runs in its own process, so that it shares no heap,
 // JIT or thread with the others.
 
-import { fileURLToPath } from 'node:url'
 import { serveTasks, startProcess } from './forked.mjs'
 import { openLibrary } from './libraries.mjs'
 import { takeTurns } from './measurements.mjs'
 import { showProgress, thousands } from './output.mjs'
 
-const FILE = fileURLToPath(import.meta.url)
+const FILE = import.meta.filename
 const TTL = 10_000
 
 /** @returns {Promise<Map<string, number[]>>} library -> locks per second in each round, if `depth` callers lock and release */

@@ -2,7 +2,7 @@
 // copies the medians into the README.
 
 import { connect } from 'node:net'
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import { Cluster } from '../testbed/cluster.js'
 import { RedisServer } from '../testbed/redis-server.js'
 import { withTimeout } from '../testbed/wait.js'
@@ -13,7 +13,7 @@ import { showProgress, textTable, thousands } from './output.mjs'
 import { describeMachine, describeRun, tableOf, writeReadme, writeSection } from './results.mjs'
 
 const HEADING = 'Orders through NestJS'
-const SHOP_FILE = fileURLToPath(new URL('./shop.mjs', import.meta.url))
+const SHOP_FILE = join(import.meta.dirname, 'shop.mjs')
 const PEERS = ['redlock-4', 'redis-semaphore']
 const CONTENDERS = [OURS, ...PEERS, NO_LOCK]
 const SHOPS = 4

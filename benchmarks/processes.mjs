@@ -3,7 +3,7 @@
 
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath, pathToFileURL } from 'node:url'
+import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { Cluster } from '../testbed/cluster.js'
 import { serveTasks, startProcess } from './forked.mjs'
@@ -11,7 +11,7 @@ import { openLibrary } from './libraries.mjs'
 import { infoOf, mapValues, medians, takeTurns } from './measurements.mjs'
 import { textTable, thousands } from './output.mjs'
 
-const FILE = fileURLToPath(import.meta.url)
+const FILE = import.meta.filename
 const SETTLE_MS = 1000
 const TTL = 5000
 
@@ -202,7 +202,7 @@ async function runCommandLine() {
   if (values.help) return console.log(HELP)
   const { processes, kind, help, ...numbers } = values
   const setup = { kind, ...Object.fromEntries(Object.entries(numbers).map(([name, value]) => [name, Number(value)])) }
-  const ours = fileURLToPath(new URL('../index.js', import.meta.url))
+  const ours = resolve(import.meta.dirname, '../index.js')
   const products = positionals.map((name) => (name.endsWith('.js') ? resolve(name) : name))
   for (const count of processes.split(',').map(Number)) {
     const results = await compare(products.length ? products : [ours], { ...setup, processes: count })

@@ -1,12 +1,11 @@
 // A process of shards.mjs. It connects to a Redis Cluster with one of the compared clients, and locks new keys.
 
 import { once } from 'node:events'
-import { fileURLToPath } from 'node:url'
 import { peers } from '../testbed/peers.js'
 import { serveTasks } from './forked.mjs'
 import { titleOf } from './libraries.mjs'
 
-export const CLIENT_FILE = fileURLToPath(import.meta.url)
+export const CLIENT_FILE = import.meta.filename
 export const PEER = 'redlock-4'
 export const SHARDED = 'quorlock, sharded'
 

@@ -2,12 +2,11 @@
 
 import { accessSync, constants, readdirSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 
 const DEBIAN_POSTGRES = '/usr/lib/postgresql'
 
 /** Where `npm run setup -- rabbitmq` installs the broker and its Erlang. */
-export const RABBITMQ_FOLDER = fileURLToPath(new URL('packages/rabbitmq', import.meta.url))
+export const RABBITMQ_FOLDER = join(import.meta.dirname, 'packages/rabbitmq')
 
 export const isRabbitmqInstalled = () => isExecutable(join(RABBITMQ_FOLDER, 'bin', 'rabbitmq-server'))
 

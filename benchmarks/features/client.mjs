@@ -1,14 +1,13 @@
 // A process of the section "Features". It sends the calls of a contender, and counts them.
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { serveTasks } from '../forked.mjs'
 import { now } from '../processes.mjs'
 import { FEATURES } from './features.mjs'
 import { OTHER_INTERFACES } from './others.mjs'
 import { OUR_INTERFACES } from './ours.mjs'
 
-export const CLIENT_FILE = fileURLToPath(import.meta.url)
+export const CLIENT_FILE = import.meta.filename
 
 /**
  * @typedef {import('./features.mjs').Call} Call

@@ -12,7 +12,6 @@ import { mkdtempSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { parseArgs, promisify } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { RedisServer } from '../../testbed/redis-server.js'
@@ -75,7 +74,7 @@ async function lockInThisProcess(options) {
 
 /** Rejects if the process crashes or hangs. */
 async function lockOnlyInWorkers(options) {
-  const script = fileURLToPath(new URL('smoke-workers.cjs', import.meta.url))
+  const script = join(import.meta.dirname, 'smoke-workers.cjs')
   const args = [script, entry, JSON.stringify(options)]
   const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: processTimeoutMs })
   assert.equal(stdout.trim(), '4 workers held the lock')

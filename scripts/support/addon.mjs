@@ -2,9 +2,8 @@
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 
-export const root = fileURLToPath(new URL('../../', import.meta.url))
+export const root = join(import.meta.dirname, '../..')
 
 /**
  * Size limit of the stripped addon. It is twice the largest addon that has been measured, the one for Linux x64, so that

@@ -31,7 +31,7 @@ const tools = {
   startApp,
   /** Runs the sample in another process, with this function of another driver, and returns its `Child`. */
   startChild: (driverUrl, name, env) =>
-    new Child(fileURLToPath(import.meta.url), { args: [file, fileURLToPath(driverUrl), name], env }),
+    new Child(import.meta.filename, { args: [file, fileURLToPath(driverUrl), name], env }),
 }
 
 const sample = await import(pathToFileURL(file).href)

@@ -5,7 +5,6 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { Child } from '../../../testbed/child.js'
 import { findProgram } from '../../../testbed/programs.mjs'
 import { RedisServer } from '../../../testbed/redis-server.js'
@@ -54,7 +53,7 @@ const arrivals = Array.from({ length: buyers }, (_, buyer) => ARRIVALS_MS * (buy
 const folder = mkdtempSync(join(tmpdir(), 'quorlock-demo-'))
 process.on('exit', () => rmSync(folder, { recursive: true, force: true }))
 const STOCK = join(folder, 'stock')
-const script = fileURLToPath(new URL('./buyers.mjs', import.meta.url))
+const script = join(import.meta.dirname, 'buyers.mjs')
 const children = Array.from({ length: processes }, () => new Child(script, { env: { QUORLOCK_NODES: nodes, STOCK } }))
 const readStock = () => Number(readFileSync(STOCK, 'utf8'))
 await Promise.all(children.map((child) => child.message((said) => said === 'ready', LIMIT_MS)))

@@ -1,7 +1,7 @@
 // The load test (`--load`). It injects one fault after another, and sends a group of buyers before, during and after
 // each. Only the last group is larger than the remaining stock, so the sale cannot end before the faults do.
 
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import pg from 'pg'
 import { getStateAfter, sleep } from '../../../testbed/wait.js'
 import { countIntruders } from '../../shared/exclusion.mjs'
@@ -11,7 +11,7 @@ import { startShop } from '../warehouse/start.mjs'
 import { sendBuyers } from './buyers.mjs'
 import { checkSale, countSales } from './checks.mjs'
 
-const MAIN = fileURLToPath(new URL('../dist/main.js', import.meta.url))
+const MAIN = join(import.meta.dirname, '../dist/main.js')
 const PRODUCT = 'shirt'
 const SIZES = ['XS', 'S', 'M', 'L', 'XL']
 /** The buyers of a group arrive within this time. */

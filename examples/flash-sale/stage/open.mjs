@@ -1,6 +1,6 @@
 // Starts the shop and its web page. This process serves the page, so that it stays up when a shop process is killed.
 
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import { openStage, tellLauncher } from '../../shared/stage.mjs'
 import { startShop } from '../warehouse/start.mjs'
 import { Machines } from './machines.mjs'
@@ -10,7 +10,7 @@ import { Sale } from './sale.mjs'
 const WORK_MS = 750
 
 export async function openShop(port) {
-  const main = fileURLToPath(new URL('./process.mjs', import.meta.url))
+  const main = join(import.meta.dirname, 'process.mjs')
   const service = await startShop({ main, processes: 3, workMs: WORK_MS, env: { NODE_ENV: 'test' } })
   const { nodes, applications, warehouse } = service
   const machines = new Machines([

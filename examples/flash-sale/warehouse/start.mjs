@@ -3,7 +3,6 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { Application } from '../../shared/application.mjs'
 import { startService } from '../../shared/service.mjs'
 
@@ -11,7 +10,7 @@ import { startService } from '../../shared/service.mjs'
 export async function startShop({ workMs = 20, env, ...options }) {
   const FOLDER = mkdtempSync(join(tmpdir(), 'warehouse-'))
   process.on('exit', () => rmSync(FOLDER, { recursive: true, force: true }))
-  const main = fileURLToPath(new URL('main.mjs', import.meta.url))
+  const main = join(import.meta.dirname, 'main.mjs')
   const warehouse = new Application(main, { HOST: '127.0.0.1', FOLDER, WORK_MS: workMs })
   await warehouse.launch()
   const WAREHOUSE_URL = warehouse.url

@@ -1,9 +1,9 @@
 // `npm run example -- game` opens the game in a browser, or runs the load test if it is given `--load`.
 
-import { fileURLToPath } from 'node:url'
+import { join } from 'node:path'
 import { readOptions } from '../../shared/command.mjs'
 
-const MAIN = fileURLToPath(new URL('../dist/main.js', import.meta.url))
+const MAIN = join(import.meta.dirname, '../dist/main.js')
 const HELP = `Usage: npm run example -- game [options]
 
   --port <n>       where the page is (default 3000; if it is in use, any free one)

@@ -1,7 +1,7 @@
 // Starts the game and its web page. This process serves the page, so that it stays up when a game process is killed.
 
+import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import pg from 'pg'
 import { Journal } from '../../shared/journal.mjs'
 import { startService } from '../../shared/service.mjs'
@@ -45,7 +45,7 @@ const PLAYING = `
    WHERE id = (SELECT max(id) FROM combats) AND state = 'idle in transaction'`
 
 export async function openGame(port) {
-  const main = fileURLToPath(new URL('./process.mjs', import.meta.url))
+  const main = resolve(import.meta.dirname, 'process.mjs')
   const { applications, client, env } = await startService({ main, processes: 3 })
   const database = new pg.Pool({ connectionString: env.DATABASE_URL, max: 4 })
   database.on('error', ({ message }) => console.error(`A connection to the database ended: ${message}`))

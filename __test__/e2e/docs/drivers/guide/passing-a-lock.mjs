@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict'
-import { createRequire } from 'node:module'
+import { waitFor } from '../../../../../testbed/wait.js'
 import { PATIENT } from '../../../../helpers/timeouts.js'
-
-const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 /** Returns a `Redlock` that stands for a third process. */
 function connect({ nodes, require }) {

@@ -2,11 +2,9 @@ import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { get } from 'node:http'
-import { createRequire } from 'node:module'
 import { mock } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-
-const { waitFor, withTimeout } = createRequire(import.meta.url)('../../../../../testbed/wait')
+import { waitFor, withTimeout } from '../../../../../testbed/wait.js'
 
 async function serve(module, { startApp, require }) {
   const app = await startApp(module, { listen: true })

@@ -2,12 +2,10 @@
 // of Nest.
 
 import assert from 'node:assert/strict'
-import { createRequire } from 'node:module'
 import { mock } from 'node:test'
+import { waitFor } from '../../../../../testbed/wait.js'
 import { PATIENT } from '../../../../helpers/timeouts.js'
 import { assertSurvivesRestarts } from '../restart.mjs'
-
-const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
 
 /** Starts `shutDown` while a lock is held, and runs `work` under that lock once `close()` has been called. */
 async function finishDuringShutdown(redlock, shutDown, work) {

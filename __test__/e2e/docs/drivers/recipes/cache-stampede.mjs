@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict'
-import { createRequire } from 'node:module'
 import { mock } from 'node:test'
-
-const { waitFor } = createRequire(import.meta.url)('../../../../../testbed/wait')
+import { waitFor } from '../../../../../testbed/wait.js'
 
 export default {
   'prices.service.ts': async ({ PricesService, PricingApi }, { startApp, require, nodes }) => {
