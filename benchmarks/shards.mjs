@@ -82,7 +82,7 @@ async function measureAll({ rounds, windowMs }) {
     for (const combination of combinations) {
       const title = describe(combination.load, combination.cluster.servers.length, combination.name)
       const figures = await measure(combination, processes, windowMs)
-      windows.set(title, [...(windows.get(title) ?? []), figures])
+      windows.getOrInsert(title, []).push(figures)
       showProgress(`${title}: ${figures.cpuUs.toFixed(1)} µs per lock`)
     }
   }

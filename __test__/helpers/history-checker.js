@@ -100,12 +100,7 @@ function findFaults(key, holds) {
 /** Returns `{ holds, faults }`. Each fault is `{ kind, key, text, holds }` and names the two conflicting holds. */
 function checkHistory(events) {
   const holds = buildHolds(events)
-  const byKey = new Map()
-  for (const hold of holds) {
-    const keyHolds = byKey.get(hold.key)
-    if (keyHolds) keyHolds.push(hold)
-    else byKey.set(hold.key, [hold])
-  }
+  const byKey = Map.groupBy(holds, ({ key }) => key)
   return { holds, faults: [...byKey].flatMap(([key, keyHolds]) => findFaults(key, keyHolds)) }
 }
 

@@ -20,14 +20,13 @@ function getTempDir() {
 const built = new Map()
 /** Compiles a shim once. Returns `{ library }`, or `{ failure }` if there is no working C compiler. */
 function build(name) {
-  if (!built.has(name)) {
+  return built.getOrInsertComputed(name, () => {
     const library = path.join(getTempDir(), `${name}.so`)
     const args = ['-shared', '-fPIC', '-O2', '-Wall', '-Wextra', '-Werror', '-o', library]
     const source = path.join(__dirname, `${name}.c`)
     const { status, error, stderr } = spawnSync('cc', [...args, source], { encoding: 'utf8', timeout: 60_000 })
-    built.set(name, status === 0 ? { library } : { failure: error?.message ?? stderr })
-  }
-  return built.get(name)
+    return status === 0 ? { library } : { failure: error?.message ?? stderr }
+  })
 }
 
 /** The path of the compiled shim. */

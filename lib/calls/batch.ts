@@ -169,9 +169,7 @@ function createBatchFunction<L extends Lock, Item, Result>(
   const queues = new Map<string, Set<Caller<Item, Result>>>()
 
   function enqueue(caller: Caller<Item, Result>): void {
-    const queue = queues.get(caller.key) ?? new Set()
-    queue.add(caller)
-    queues.set(caller.key, queue)
+    queues.getOrInsertComputed(caller.key, () => new Set()).add(caller)
   }
 
   function dequeue(caller: Caller<Item, Result>): void {

@@ -132,7 +132,7 @@ export class Route {
 }
 
 function addToIndex(waitersByKey: Map<string, Set<Waiter>>, waiter: Waiter): void {
-  for (const key of [waiter.key].flat()) waitersByKey.set(key, (waitersByKey.get(key) ?? new Set<Waiter>()).add(waiter))
+  for (const key of [waiter.key].flat()) waitersByKey.getOrInsertComputed(key, () => new Set()).add(waiter)
 }
 
 function removeFromIndex(waitersByKey: Map<string, Set<Waiter>>, waiter: Waiter): void {

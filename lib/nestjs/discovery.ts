@@ -63,8 +63,7 @@ export function injectContainer(prototype: object): void {
 
 /** Records the use of a decorator on a class. */
 export function declare(prototype: object, declaration: Declaration): void {
-  const { declarations } = sharedState
-  declarations.set(prototype, [...(declarations.get(prototype) ?? []), declaration])
+  sharedState.declarations.getOrInsert(prototype, []).push(declaration)
 }
 
 /**

@@ -40,7 +40,7 @@ export function findProviders(
 
   if (search === undefined || !isCurrent(search, container)) {
     search = searchModules([...container.values()], listTokens())
-    searches.set(container, (searches.get(container) ?? new Map()).set(key, search))
+    searches.getOrInsertComputed(container, () => new Map()).set(key, search)
   }
   return search.places.map(({ module, token }) => module.providers.get(token)).filter((it) => it !== undefined)
 }

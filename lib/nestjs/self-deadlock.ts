@@ -61,11 +61,11 @@ function blocks({ lock, call: holderCall }: EnclosingLock, { redlock, key, optio
 /** Warns once for each pair of methods. Once for each key would not do, because there may be any number of keys. */
 function warnOfWait(call: LockCall, holder: EnclosingLock): void {
   const redlock = unwrapProxy(call.redlock)
-  const logged = loggedExplanations.get(redlock) ?? new Set()
+  const logged = loggedExplanations.getOrInsertComputed(redlock, () => new Set())
   const explanation = explainDeadlock(call, holder)
   if (!holder.lock?.isHeld || logged.has(explanation)) return
 
-  loggedExplanations.set(redlock, logged.add(explanation))
+  logged.add(explanation)
   warnThrough(redlock, 'REENTRANT', `a call has waited a second for the lock ${formatKeys(call.key)}: ${explanation}`)
 }
 

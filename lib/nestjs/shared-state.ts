@@ -108,8 +108,7 @@ const registry: Registry = Reflect.get(globalThis, REGISTRY)
 const { states } = registry
 export const enclosingLocks = registry.enclosingLocks
 
-if (!states.has(INTERFACE_VERSION)) states.set(INTERFACE_VERSION, createState())
-export const sharedState = states.get(INTERFACE_VERSION) as SharedState
+export const sharedState = states.getOrInsertComputed(INTERFACE_VERSION, createState) as SharedState
 
 function createState(): SharedState {
   return {
@@ -124,13 +123,11 @@ function createState(): SharedState {
 }
 
 export function getApplicationState(container: ModulesContainer): ApplicationState {
-  let application = sharedState.applications.get(container)
+  return sharedState.applications.getOrInsertComputed(container, createApplicationState)
+}
 
-  if (application === undefined) {
-    application = { hasValidProviders: false, listeners: [], runningTicks: new Set(), shutdown: undefined }
-    sharedState.applications.set(container, application)
-  }
-  return application
+function createApplicationState(): ApplicationState {
+  return { hasValidProviders: false, listeners: [], runningTicks: new Set(), shutdown: undefined }
 }
 
 export function isShuttingDown(container: ModulesContainer): boolean {

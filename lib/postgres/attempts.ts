@@ -51,20 +51,17 @@ export class CallAttempts {
     this.#own = new Map(
       locks.ids.map((id) => [
         id,
-        attemptsById.get(id) ?? {
+        attemptsById.getOrInsertComputed(id, () => ({
           calls: new Set(),
           orphan: null,
           holderCount: 0,
           failure: null,
           unansweredSince: null,
-        },
+        })),
       ]),
     )
 
-    for (const [id, attempts] of this.#own) {
-      attempts.calls.add(this)
-      attemptsById.set(id, attempts)
-    }
+    for (const attempts of this.#own.values()) attempts.calls.add(this)
   }
 
   onGranted(): void {

@@ -66,9 +66,7 @@ export class Connections {
   }
 
   static of(pool: Pool): Connections {
-    const connections = connectionsByPool.get(pool) ?? new Connections(pool)
-    connectionsByPool.set(pool, connections)
-    return connections
+    return connectionsByPool.getOrInsertComputed(pool, () => new Connections(pool))
   }
 
   /** Our public type of a pool does not require its options. */

@@ -82,12 +82,7 @@ export class FakeCluster implements TestCluster {
 
   /** The cluster for a `'local'` fallback. Its time advances with this one's, and its single node never fails. */
   getFallbackCluster(scope: string): FakeCluster {
-    let cluster = this.#fallbackClusters.get(scope)
-    if (cluster === undefined) {
-      cluster = new FakeCluster(1, this)
-      this.#fallbackClusters.set(scope, cluster)
-    }
-    return cluster
+    return this.#fallbackClusters.getOrInsertComputed(scope, () => new FakeCluster(1, this))
   }
 
   now(): number {

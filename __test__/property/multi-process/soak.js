@@ -42,8 +42,7 @@ class Holders {
 
   enter(lock) {
     for (const key of new Set([lock.key].flat())) {
-      const others = this.#byKey.get(key) ?? new Set()
-      this.#byKey.set(key, others)
+      const others = this.#byKey.getOrInsertComputed(key, () => new Set())
       for (const other of others) {
         if (!other.isHeld) others.delete(other)
         else surprises.push(`${key} has two holders: ${other.id} (${other.remaining} ms left) and ${lock.id}`)
