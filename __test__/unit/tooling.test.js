@@ -91,7 +91,7 @@ test('.ci/run reaches every test file through the npm scripts, and .ci/nightly t
     for (const name of reached) for (const next of findScripts(scripts[name])) reached.add(next)
 
     const globs = [...reached].flatMap((name) => scripts[name].match(/__test__\/\S+/g) ?? [])
-    const patterns = globs.map((glob) => new RegExp(`^${glob.replaceAll('.', '\\.').replaceAll('*', '[^/]+')}$`))
+    const patterns = globs.map((glob) => new RegExp(`^${glob.split('*').map(RegExp.escape).join('[^/]+')}$`))
     return files.filter((file) => !patterns.some((pattern) => pattern.test(file)))
   }
 

@@ -87,7 +87,7 @@ function transform(path, text) {
 
 /** Several mutants may quote the same code. The last occurrence is then the original, in the innermost `else`. */
 function applyMutation(path, original, current, [name, code, replacement]) {
-  const pattern = new RegExp(code.split(/\s+/).map(escapeRegExp).join('\\s+'), 'g')
+  const pattern = new RegExp(code.split(/\s+/).map(RegExp.escape).join('\\s+'), 'g')
   const count = [...original.matchAll(pattern)].length
   if (count !== 1)
     throw new Error(`${path} has this code ${count} times, and the mutant ${name} needs it once: ${code}`)
@@ -96,5 +96,3 @@ function applyMutation(path, original, current, [name, code, replacement]) {
   const isStatement = /[;}]$/.test(code)
   return current.slice(0, index) + (isStatement ? choice : `(${choice})`) + current.slice(index + found.length)
 }
-
-const escapeRegExp = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')
