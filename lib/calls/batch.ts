@@ -4,7 +4,6 @@
 // lock serves all who are waiting for the same key: it cancels their `withLock()` calls, runs the user's callback once
 // with all their items, and settles each caller's promise with the corresponding result.
 
-import { isNativeError } from 'node:util/types'
 import { argError } from '../errors/arguments'
 import { describeType } from '../errors/describe'
 import { lostBeforeUseError } from '../errors/messages'
@@ -254,6 +253,6 @@ async function awaitResults<Result>(results: readonly Result[], itemCount: numbe
 
 function settleCaller<Item, Result>({ resolve, reject }: Caller<Item, Result>, outcome: Outcome<Result>): void {
   if (outcome.status === 'rejected') reject(outcome.reason)
-  else if (outcome.value instanceof Error || isNativeError(outcome.value)) reject(outcome.value)
+  else if (outcome.value instanceof Error || Error.isError(outcome.value)) reject(outcome.value)
   else resolve(outcome.value as CallerResult<Result>)
 }

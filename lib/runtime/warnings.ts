@@ -2,7 +2,6 @@
 // code that begins with `QUORLOCK_`, so that users can filter them. A warning about one instance goes through its
 // `Emitter` instead, which lets the logger of `quorlock/nestjs` take it over.
 
-import { isNativeError } from 'node:util/types'
 import { getControl } from './control'
 
 const WARNING_TYPE = 'QuorlockWarning'
@@ -63,5 +62,5 @@ export function getErrorStack(error: unknown): string | undefined {
 
 /** `instanceof` would fail for an error of Node.js in a vm context. */
 function isAggregateError(error: unknown): error is AggregateError {
-  return isNativeError(error) && error.name === 'AggregateError'
+  return Error.isError(error) && error.name === 'AggregateError'
 }
