@@ -16,7 +16,7 @@ concurrency:
 jobs:
   build:
     name: Build the site
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     permissions:
       contents: read
@@ -40,7 +40,7 @@ jobs:
   publish:
     name: Publish the site
     needs: build
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 10
     permissions:
       pages: write # to publish the site

@@ -30,12 +30,12 @@ jobs:
       matrix:
         include:
           # --cross-compile is cargo-zigbuild, which links against the glibc that it is given
-          - { host: ubuntu-24.04, target: x86_64-unknown-linux-gnu, glibc: .2.17, how: --cross-compile }
-          - { host: ubuntu-24.04, target: aarch64-unknown-linux-gnu, glibc: .2.17, how: --cross-compile }
-          - { host: ubuntu-24.04, target: x86_64-unknown-linux-musl, how: --cross-compile }
-          - { host: ubuntu-24.04, target: aarch64-unknown-linux-musl, how: --cross-compile }
-          - { host: macos-15, target: aarch64-apple-darwin }
-          - { host: macos-15, target: x86_64-apple-darwin }
+          - { host: ubuntu-26.04, target: x86_64-unknown-linux-gnu, glibc: .2.17, how: --cross-compile }
+          - { host: ubuntu-26.04, target: aarch64-unknown-linux-gnu, glibc: .2.17, how: --cross-compile }
+          - { host: ubuntu-26.04, target: x86_64-unknown-linux-musl, how: --cross-compile }
+          - { host: ubuntu-26.04, target: aarch64-unknown-linux-musl, how: --cross-compile }
+          - { host: macos-26, target: aarch64-apple-darwin }
+          - { host: macos-26, target: x86_64-apple-darwin }
           # with the C runtime inside: Windows may lack it
           - { host: windows-2025, target: x86_64-pc-windows-msvc, rustflags: -C target-feature=+crt-static }
     steps:
@@ -72,7 +72,7 @@ jobs:
   pack:
     name: Pack
     needs: build
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -113,12 +113,12 @@ jobs:
       matrix:
         include:
           # with an image the test runs inside it: the oldest glibc that Node 26 images are made for, and Alpine
-          - { platform: Linux x64, host: ubuntu-24.04, image: "node:26-bookworm-slim" }
-          - { platform: Linux arm64, host: ubuntu-24.04-arm, image: "node:26-bookworm-slim" }
-          - { platform: Alpine x64, host: ubuntu-24.04, image: "node:26-alpine" }
-          - { platform: Alpine arm64, host: ubuntu-24.04-arm, image: "node:26-alpine" }
-          - { platform: macOS arm64, host: macos-15 }
-          - { platform: macOS x64, host: macos-15-intel }
+          - { platform: Linux x64, host: ubuntu-26.04, image: "node:26-bookworm-slim" }
+          - { platform: Linux arm64, host: ubuntu-26.04-arm, image: "node:26-bookworm-slim" }
+          - { platform: Alpine x64, host: ubuntu-26.04, image: "node:26-alpine" }
+          - { platform: Alpine arm64, host: ubuntu-26.04-arm, image: "node:26-alpine" }
+          - { platform: macOS arm64, host: macos-26 }
+          - { platform: macOS x64, host: macos-26-intel }
           - { platform: Windows x64, host: windows-2025 }
     defaults:
       run:
@@ -131,7 +131,7 @@ jobs:
         with:
           name: package
       - if: matrix.image
-        run: docker run --detach --network host redis:7.4
+        run: docker run --detach --network host redis:8
       - if: matrix.image
         run: >-
           docker run --rm --network host --volume "$PWD:/release:ro" --workdir /release ${{ matrix.image }}
@@ -151,7 +151,7 @@ jobs:
     name: Publish
     if: github.event_name == 'push' && github.ref_type == 'tag'
     needs: test
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-26.04
     timeout-minutes: 15
     environment: npm
     permissions:
