@@ -99,13 +99,16 @@ function findLoadedCopy(file: string): string | undefined {
 }
 
 function haveSameContent(first: string, second: string): boolean {
-  return existsSync(first) && existsSync(second) && readFileSync(first).equals(readFileSync(second))
+  try {
+    return readFileSync(first).equals(readFileSync(second))
+  } catch {
+    return false // a file is gone, or `--permission` hides it
+  }
 }
 
 /**
- * Lists the loaded libraries: those of all threads if Linux shows them in /proc, and otherwise those of this thread.
- * `process.report` has the full list on every platform, but it takes 10 ms and waits for any worker thread that is in a
- * synchronous call.
+ * Lists the loaded libraries: those of all threads on Linux, and otherwise those of this thread. `process.report` is
+ * only the second choice, because it takes milliseconds and waits for any worker thread that is in a synchronous call.
  */
 function listLoadedFiles(): string[] {
   const ofThisThread = () => Object.keys(require.cache ?? {})
@@ -114,7 +117,22 @@ function listLoadedFiles(): string[] {
   try {
     return readFileSync('/proc/self/maps', 'utf8').match(/\/.+$/gm) ?? []
   } catch {
-    return ofThisThread() // /proc is not available
+    return [...listReportedLibraries(), ...ofThisThread()] // /proc is not mounted, or `--permission` hides it
+  }
+}
+
+function listReportedLibraries(): string[] {
+  // Deno's report lists no libraries, and would ask the user for further permissions.
+  if (process.versions.deno !== undefined) return []
+
+  // Unless the network is excluded, the report looks up the name of each open socket's address in DNS.
+  const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean }
+  const { excludeNetwork } = report
+  report.excludeNetwork = true
+  try {
+    return (report.getReport() as { sharedObjects?: string[] }).sharedObjects ?? []
+  } finally {
+    report.excludeNetwork = excludeNetwork
   }
 }
 

@@ -65,6 +65,19 @@ test('two copies of the package share in-memory locks even if /proc cannot be re
   assert.equal(execFileSync(process.execPath, args, { encoding: 'utf8' }), 'LockContendedError\n')
 })
 
+test('under --permission, a copy of the package in a worker shares in-memory locks with the main thread', {
+  skip: process.platform !== 'linux',
+}, async (t) => {
+  const entries = [require.resolve('../../..'), await install(t)]
+  const [one, other] = entries.map((entry) => `new (require(${JSON.stringify(entry)}).Redlock)({ nodes: 'memory' })`)
+  const inWorker = `${other}.tryAcquire('key', 5000).then((lock) => console.log(lock ? 'acquired' : 'refused'))`
+  const script = `${one}.acquire('key', 60_000)
+    .then(() => new worker_threads.Worker(${JSON.stringify(inWorker)}, { eval: true }))`
+  const reads = entries.map((entry) => `--allow-fs-read=${path.dirname(entry)}`)
+  const args = ['--no-warnings', '--permission', '--allow-addons', '--allow-worker', ...reads, '--eval', script]
+  assert.equal(execFileSync(process.execPath, args, { encoding: 'utf8' }), 'refused\n')
+})
+
 describe('one installation, loaded many times', { skip: getRedisSkipReason() }, () => {
   const cluster = useCluster(1)
 
