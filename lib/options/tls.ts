@@ -1,8 +1,8 @@
 // Converts the TLS options of a node, which follow those of `tls.connect`, into the addon's `TlsConfig`.
 //
 // The addon opens the connections itself, but it should accept the same input and trust the same authorities as
-// Node.js. So this file lets Node.js read the certificates and keys, passes them on as canonical PEM, and works out
-// which certificates Node.js trusts by default.
+// Node.js. So this file lets Node.js read the certificates and keys, passes them on as canonical PEM, and asks it
+// for its defaults each time, since a program can change them.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -92,9 +92,12 @@ export const ACCEPTED_TLS_OPTIONS = [...TLS_OPTIONS, ...IGNORED_TLS_OPTIONS]
 
 type PemKind = 'CERTIFICATE' | 'PRIVATE KEY'
 
+/** Stands in for the options that a `tls` function will return, whose `minVersion` can only be checked then. */
+export const PENDING_TLS_OPTIONS = { minVersion: 'TLSv1.2' }
+
 /** Parses `true` or an object with TLS options, and applies the defaults of Node.js. */
 export function parseTls(name: string, value: unknown): TlsConfig {
-  const explicit = value === true ? {} : parseTlsOptions(name, value)
+  const explicit = parseTlsOptions(name, value === true ? {} : value)
   const config: TlsConfig = { rejectUnauthorized: process.env.NODE_TLS_REJECT_UNAUTHORIZED !== '0', ...explicit }
   if (config.rejectUnauthorized) config.ca ??= getDefaultCaCerts()
   return config
@@ -110,9 +113,7 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
   const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...rest } = value
   const others = Object.fromEntries(Object.entries(rest).filter(([, option]) => option != null))
   if (others.pfx) throw invalidArgRedacted(name, 'have no option pfx (give tls.cert and tls.key)')
-  if (others.minVersion === 'TLSv1.3') {
-    throw invalidArgRedacted(`${name}.minVersion`, 'allow TLSv1.2, which quorlock uses if the server offers no TLSv1.3')
-  }
+  assertAllowsTls12(name, others)
   for (const ignored of IGNORED_TLS_OPTIONS) delete others[ignored]
   validateKnownOptions(name, others, TLS_OPTIONS)
 
@@ -139,6 +140,17 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
     throw invalidArgValue(name, 'have a cert when it has a key', value)
   }
   return config
+}
+
+/** The addon cannot insist on TLS 1.3. As in Node.js, the options of a connection override the process's default. */
+function assertAllowsTls12(name: string, { minVersion, secureProtocol }: Record<string, unknown>): void {
+  const expected = 'allow TLSv1.2, which quorlock uses if the server offers no TLSv1.3'
+  if (minVersion === 'TLSv1.3') throw invalidArgRedacted(`${name}.minVersion`, expected)
+
+  if (!minVersion && !secureProtocol && loadNodeTls().DEFAULT_MIN_VERSION === 'TLSv1.3') {
+    const advice = "--tls-min-v1.3 or tls.DEFAULT_MIN_VERSION forbids it: to make an exception, give 'TLSv1.2'"
+    throw invalidArgRedacted(`${name}.minVersion`, `${expected} (${advice})`)
+  }
 }
 
 /**
@@ -223,27 +235,51 @@ function decodeUtf8(view: ArrayBufferView): string {
 
 // -- The certificates that Node.js trusts
 
-let defaultCaCerts: string | undefined
+/** Node.js returns the same list until `tls.setDefaultCACertificates()` replaces it, so we convert each list once. */
+const pemByCaList = new WeakMap<string[], string>()
 
-/** Files that cannot be read are skipped silently, because Node.js itself warns about them. */
 function getDefaultCaCerts(): string {
-  if (defaultCaCerts !== undefined) return defaultCaCerts
+  const listed = loadNodeTls().getCACertificates()
 
-  const { getCACertificates }: typeof import('node:tls') = require('node:tls')
-  const trusted = usesOpenSslStore() ? [...readOpenSslStore(), ...getCACertificates('extra')] : getCACertificates()
-
-  defaultCaCerts = trusted.join('\n')
-  return defaultCaCerts
+  const pem = pemByCaList.get(listed) ?? [...listed, ...findUnlistedCaCerts(listed)].join('\n')
+  pemByCaList.set(listed, pem)
+  return pem
 }
 
-/** Whether Node.js trusts OpenSSL's store instead of its bundled certificates, as Debian's build does by default. */
-function usesOpenSslStore(): boolean {
-  const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(' ')
-  const { defines = [] } = process.config.target_defaults
-  const isBuildDefault = defines.includes('NODE_OPENSSL_CERT_STORE') && !flags.includes('--use-bundled-ca')
-  return isBuildDefault || flags.includes('--use-openssl-ca')
+/**
+ * With `--use-openssl-ca`, which is the default of Debian's build, Node.js trusts OpenSSL's store, but lists only the
+ * certificates of `NODE_EXTRA_CA_CERTS`. The list looks the same if a program has chosen to trust just those, or none.
+ * So we collect what may be in that store, and let Node.js confirm each certificate.
+ */
+function findUnlistedCaCerts(listed: string[]): string[] {
+  const { createSecureContext, getCACertificates } = loadNodeTls()
+  const extra = getCACertificates('extra')
+  if (!listed.every((pem) => extra.includes(pem))) return []
+
+  // On Linux, 'system' covers OpenSSL's store, even if `--permission` keeps us from reading its files.
+  const candidates = new Set([...extra, ...getCACertificates('system'), ...readOpenSslStore()])
+  const { context } = createSecureContext()
+  return [...candidates].flatMap((pem) => tryOrEmpty(() => (isTrustedBy(context, pem) ? [pem] : [])))
 }
 
+/** The native part of a `SecureContext`. Its methods are undocumented, so without them, nothing is confirmed. */
+interface NativeSecureContext {
+  /** Also looks for the certificate's issuer among the authorities that the context trusts. */
+  setCert(pem: string): void
+  getIssuer(): Buffer | null
+}
+
+/** Whether the context trusts this very certificate, or has an authority that signed it as another authority. */
+function isTrustedBy(context: NativeSecureContext, pem: string): boolean {
+  context.setCert(pem)
+  const issuer = context.getIssuer()
+  if (issuer === null) return false
+
+  const certificate = new X509Certificate(pem)
+  return issuer.equals(certificate.raw) || (certificate.ca && certificate.verify(new X509Certificate(issuer).publicKey))
+}
+
+/** Files that cannot be read are skipped silently, as OpenSSL does. */
 function readOpenSslStore(): string[] {
   const { SSL_CERT_FILE = '/etc/ssl/cert.pem', SSL_CERT_DIR = '/etc/ssl/certs' } = process.env
   const folders = SSL_CERT_DIR.split(delimiter)
@@ -256,6 +292,11 @@ function readOpenSslStore(): string[] {
 
 function readCertificateFile(file: string): string[] {
   return tryOrEmpty(() => normalizeCertificates(findPemBlocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
+}
+
+/** Programs without TLS should not pay for loading this module. */
+function loadNodeTls(): typeof import('node:tls') {
+  return require('node:tls')
 }
 
 function tryOrEmpty<T>(read: () => T[]): T[] {
