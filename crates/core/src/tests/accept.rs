@@ -1,6 +1,8 @@
 //! The time between a quorum's grant and the moment at which JavaScript accepts it. A busy event loop can make this gap
 //! longer than the lock's validity.
 
+use core::assert_matches;
+
 use super::fixture::{Fixture, TIMED_OUT, ms, params};
 use crate::{AcquireParams, ClientEventKind, Command, EngineInput, Request, RetryPolicy};
 
@@ -59,7 +61,7 @@ fn late_replies_to_renewals_do_not_count_as_grants() {
     assert_eq!(fixture.drain_events(), [], "the grant expired before it was accepted");
 
     for (node, requests) in renewals.iter().enumerate() {
-        assert!(matches!(requests[..], [Request { command: Command::Extend { .. }, .. }]), "{requests:?}");
+        assert_matches!(requests[..], [Request { command: Command::Extend { .. }, .. }]);
         fixture.execute(node, &requests[0]);
     }
     assert_eq!(fixture.drain_events(), []);

@@ -1,6 +1,8 @@
 //! Locks with `holdForTtl`, which stay taken until their TTL has passed since the grant, even if the user's function
 //! finishes earlier.
 
+use core::assert_matches;
+
 use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{AcquireParams, ClientEventKind, Config, EngineInput, LockId, ReleaseResult, RetryPolicy, SlotIndex};
 
@@ -42,7 +44,7 @@ fn a_lock_held_for_its_ttl_has_no_holder_but_stays_taken_until_its_ttl_has_passe
     assert_eq!(fixture.count_nodes_with("k"), 3);
 
     let other = fixture.acquire(AcquireParams { retry: RetryPolicy::NO_WAIT, ..params("k", ms(1000)) });
-    assert!(matches!(fixture.run_until_event(other, ms(500)), ClientEventKind::Failed(_)));
+    assert_matches!(fixture.run_until_event(other, ms(500)), ClientEventKind::Failed(_));
 
     fixture.take_failure(other);
     fixture.run_timers_for(20);

@@ -1,5 +1,6 @@
 //! How often a process syncs its membership record. A process without locks causes almost no traffic.
 
+use core::assert_matches;
 use std::time::Duration;
 
 use super::fixture::{Fixture, config, ms, params};
@@ -78,7 +79,7 @@ fn the_first_acquire_after_a_long_idle_period_waits_for_a_membership_sync() {
     assert_eq!(fixture.count_nodes_with("k"), 0);
 
     let commands = fixture.take_commands(0);
-    assert!(matches!(commands[..], [Command::SyncMembership(_)]), "{commands:?}");
+    assert_matches!(commands[..], [Command::SyncMembership(_)]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! The remote queue, which orders the waiters of different processes: who is notified next, and what happens if that
 //! waiter does not react.
 
+use core::assert_matches;
+
 use super::fixture::{long_wait, ms, multi_key};
 use super::node::TestNode;
 use super::processes::Processes;
@@ -276,7 +278,7 @@ fn the_only_process_that_uses_a_key_acquires_without_enqueueing() {
     for _ in 0..3 {
         let slot = processes.on(0, |fixture| fixture.acquire(long_wait("k")));
         let commands = processes.on(0, |fixture| fixture.take_commands(0));
-        assert!(matches!(commands[..], [Command::Acquire { .. }]), "{commands:?}");
+        assert_matches!(commands[..], [Command::Acquire { .. }]);
 
         processes.on(0, |fixture| fixture.step(EngineInput::Cancel { slot }));
         processes.advance(ms(10));

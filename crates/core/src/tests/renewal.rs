@@ -1,5 +1,7 @@
 //! Automatic renewal of a lease, and the ways in which a lease is lost.
 
+use core::assert_matches;
+
 use super::fixture::{Fixture, config, ms, params};
 use crate::{
     AcquireFailure, AcquireParams, ClientEventKind, Command, Config, EngineInput, KeyReply, LockId, LossReason, Reply,
@@ -350,7 +352,7 @@ fn a_node_that_is_repaired_during_a_renewal_does_not_acknowledge_that_renewal() 
 
     fixture.advance(ms(340));
     let repair = fixture.take_requests(0);
-    assert!(matches!(repair[0].command, Command::Repair { .. }), "{repair:?}");
+    assert_matches!(repair[0].command, Command::Repair { .. });
 
     fixture.deliver(1);
     let before = fixture.remaining(slot);

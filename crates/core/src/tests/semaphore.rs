@@ -1,5 +1,7 @@
 //! Semaphores: a key never has more holders than its limit, and no call waits while a permit is free for it.
 
+use core::assert_matches;
+
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params, single_attempt};
 use crate::{
     AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, SlotIndex,
@@ -183,7 +185,7 @@ fn a_call_that_never_waits_makes_few_rounds_if_every_holder_has_lost_a_node() {
     (1..50).for_each(|permit| fixture.nodes[1].set_forever(&format!("k:quorlock:permit:{permit}"), OTHER_LOCK));
 
     let slot = fixture.acquire(semaphore_no_wait(50));
-    assert!(matches!(fixture.run_until_event(slot, ms(0)), ClientEventKind::Failed(_)));
+    assert_matches!(fixture.run_until_event(slot, ms(0)), ClientEventKind::Failed(_));
     assert_eq!(fixture.take_failure(slot).rounds, 4);
 }
 

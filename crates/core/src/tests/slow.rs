@@ -1,5 +1,6 @@
 //! Nodes that are slow or silent, but not down: their votes count, and yet a call does not wait for them without need.
 
+use core::assert_matches;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -415,7 +416,7 @@ mod remote_queue {
             nodes.run_for(ms(1));
         }
         assert!(nodes.watch_enqueues(ms(249)).iter().all(|node| *node == host));
-        assert!(matches!(nodes.watch_enqueues(ms(1))[..], [other] if other != host));
+        assert_matches!(nodes.watch_enqueues(ms(1))[..], [other] if other != host);
 
         nodes.delays_ms[host] = 1;
         nodes.run_for(ms(1));

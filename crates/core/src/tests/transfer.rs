@@ -1,5 +1,7 @@
 //! Tickets, which pass a lock to another call without anybody getting it in between.
 
+use core::assert_matches;
+
 use super::fixture::{Fixture, config, long_wait, ms, params};
 use crate::{
     AcquireFailure, AcquireParams, ClientEventKind, Config, EngineInput, LockId, NodeError, NodeErrorKind, NodeStatus,
@@ -84,7 +86,7 @@ fn a_transfer_that_no_quorum_confirms_frees_the_key() {
 
     assert_eq!(fixture.run_until_event(slot, ms(2000)), ClientEventKind::Released(ReleaseResult::Unconfirmed));
     let votes = fixture.take_failure(slot).votes;
-    assert!(matches!(votes[..], [VoteReport::Granted, VoteReport::Error(_), VoteReport::Error(_)]), "{votes:?}");
+    assert_matches!(votes[..], [VoteReport::Granted, VoteReport::Error(_), VoteReport::Error(_)]);
 
     fixture.settle();
     assert_eq!(fixture.count_nodes_with("k"), 0);

@@ -385,6 +385,8 @@ fn unexpected_value_error(command: &Command) -> NodeError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -393,8 +395,8 @@ mod tests {
         let held = KeyState::Held { value: "id".into(), remaining: Duration::from_millis(7) };
         assert_eq!(decode_key_state(&[bulk.clone(), Value::Int(7)]), held);
         assert_eq!(decode_key_state(&[Value::BulkString(vec![]), Value::Int(-2)]), KeyState::Free);
-        assert!(matches!(decode_key_state(&[Value::Okay, Value::Okay]), KeyState::Error(_)));
-        assert!(matches!(decode_key_state(&[]), KeyState::Error(_)));
+        assert_matches!(decode_key_state(&[Value::Okay, Value::Okay]), KeyState::Error(_));
+        assert_matches!(decode_key_state(&[]), KeyState::Error(_));
         assert_eq!(decode_key_state(&[bulk, Value::Int(-1)]), KeyState::NotALock(NotALockReason::NoExpiry));
     }
 }

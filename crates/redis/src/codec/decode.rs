@@ -103,6 +103,7 @@ fn as_server_error(value: &Value) -> Option<&ServerError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use quorlock_core::{Command, Keys, NodeErrorKind, QueueAction, QueueStatus, Vote};
@@ -183,12 +184,9 @@ mod tests {
 
         let pair = [request(EXTEND, Keys::many(vec!["a".into(), "b".into()]))];
         let replies = decode_replies(&pair, UNBATCHED, &[votes([-1]), error("NOPERM no")]).unwrap();
-        assert!(
-            matches!(
-                replies[..],
-                [Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_), .. })]
-            ),
-            "{replies:?}"
+        assert_matches!(
+            replies[..],
+            [Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::FIRST, error: Some(_), .. })]
         );
     }
 
@@ -219,10 +217,10 @@ mod tests {
         assert_eq!(decode_replies(&group, BY_HASH, &values), Ok(vec![GRANTED, reply, REFUSED]));
 
         let plain = [request(Command::Release, Keys::one("k"))];
-        assert!(matches!(
+        assert_matches!(
             decode_replies(&plain, BY_HASH, &notified).as_deref(),
             Ok([Reply::Vote(Vote { error: Some(_), .. })])
-        ));
+        );
     }
 
     #[test]
@@ -262,11 +260,9 @@ mod tests {
         assert_eq!(decode_status(&[3, 70, 1]), enqueued(&[], Duration::from_millis(70)));
 
         for invalid in [&[-1, 0, 0][..], &[3, 0, 0, 2], &[3, 0, 0, -1], &[3, 0]] {
-            assert!(
-                matches!(
-                    decode_status(invalid),
-                    Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })
-                ),
+            assert_matches!(
+                decode_status(invalid),
+                Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. }),
                 "{invalid:?}"
             );
         }
@@ -286,16 +282,16 @@ mod tests {
 
         // The request is not resent a third time, whatever the server replies.
         let last = decode_replies(&group[..1], SendMode { send_source: true, ..UNBATCHED }, &no_script);
-        assert!(matches!(
+        assert_matches!(
             last.as_deref(),
             Ok([Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })])
-        ));
+        );
     }
 
     #[test]
     fn an_eval_for_one_key_that_fails_is_not_resent() {
         let replies = decode_replies(&[request(EXTEND, Keys::one("k"))], BY_HASH, &[error("NOPERM no")]);
-        assert!(matches!(replies.as_deref(), Ok([Reply::Vote(Vote { error: Some(_), .. })])), "{replies:?}");
+        assert_matches!(replies.as_deref(), Ok([Reply::Vote(Vote { error: Some(_), .. })]));
     }
 
     #[test]
@@ -303,12 +299,9 @@ mod tests {
         let group = ["k", "l", "m"].map(|key| request(Command::Release, Keys::one(key)));
         for values in [&[Value::Array(vec![Value::Int(1)])][..], &[Value::Int(0)], &[]] {
             for reply in decode_replies(&group, BY_HASH, values).unwrap() {
-                assert!(
-                    matches!(
-                        reply,
-                        Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })
-                    ),
-                    "{reply:?}"
+                assert_matches!(
+                    reply,
+                    Reply::Vote(Vote { granted: KeyMask::NONE, refused: KeyMask::NONE, error: Some(_), .. })
                 );
             }
         }
