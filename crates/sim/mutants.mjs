@@ -703,7 +703,11 @@ export const mutants = {
   ],
   TicketExpiresWithLock: [
     'A ticket is stored with the ttl of the lock rather than its own.',
-    ['redlock/replication/tickets.rs', 'context.config.server_ttl_ms(ticket.ttl)', 'context.config.server_ttl_ms(self.ttl)'],
+    [
+      'redlock/replication/tickets.rs',
+      'context.config.server_ttl_ms(ticket.ttl)',
+      'context.config.server_ttl_ms(self.ttl)',
+    ],
   ],
   ReceiverQueues: [
     'A receiver waits in the queues, behind calls that wait for its ticket to expire.',

@@ -187,4 +187,12 @@ export interface TlsOptions {
    * @default true, unless the variable `NODE_TLS_REJECT_UNAUTHORIZED` is 0
    */
   rejectUnauthorized?: boolean | undefined
+
+  /**
+   * quorlock speaks TLS 1.2 and 1.3, and cannot be limited to 1.3, so `'TLSv1.3'` is an error. If that is the default of
+   * Node.js, as with `--tls-min-v1.3`, pass `'TLSv1.2'`.
+   *
+   * @default `tls.DEFAULT_MIN_VERSION`
+   */
+  minVersion?: string | undefined
 }
