@@ -23,9 +23,7 @@ export function parseConnectedProcesses(reply: unknown): ConnectedProcesses | un
     const name = CONNECTION_NAME.exec(line)?.[0]
     if (name === undefined) continue
 
-    const databases = processes.get(name) ?? new Set()
-    databases.add(Number(/ db=(\d+)/.exec(line)?.[1]))
-    processes.set(name, databases)
+    processes.getOrInsertComputed(name, () => new Set()).add(Number(/ db=(\d+)/.exec(line)?.[1]))
   }
   if (processes.size > 0) return processes
 

@@ -456,14 +456,7 @@ function createRereaders(label: string, input: NodeInput, client: ForeignClient 
 const idsByProvider = new WeakMap<object, string>()
 
 function getProviderId(provider: CredentialProvider | ForeignClient | undefined): string {
-  if (provider === undefined) return ''
-
-  let id = idsByProvider.get(provider)
-  if (id === undefined) {
-    id = randomUUID()
-    idsByProvider.set(provider, id)
-  }
-  return id
+  return provider === undefined ? '' : idsByProvider.getOrInsertComputed(provider, () => randomUUID())
 }
 
 function isCredentialProvider(value: unknown): value is CredentialProvider {

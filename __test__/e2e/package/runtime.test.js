@@ -110,7 +110,7 @@ describe('the package that the Dockerfile builds', () => {
   }
 
   test("the Dockerfile's packing step produces a complete, working package that includes the addons of other platforms", async (t) => {
-    const { addonPath, isAddonFresh } = await import('../../../scripts/support/addon.mjs')
+    const { addonPath, isAddonFresh } = require('../../../scripts/support/addon.mjs')
     if (!isAddonFresh()) return t.skip('there is no optimised addon that is newer than its sources')
     const clone = copyContext()
     const dockerfile = fs.readFileSync(path.join(root, 'scripts/Dockerfile'), 'utf8')

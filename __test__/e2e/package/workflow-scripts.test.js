@@ -36,14 +36,14 @@ describe('a pinned download', () => {
   const sha256 = createHash('sha256').update('expected').digest('hex')
 
   test('a downloaded file is saved if its checksum matches the pinned one', async () => {
-    const { download } = await import('../../../scripts/support/download.mjs')
+    const { download } = require('../../../scripts/support/download.mjs')
     const file = path.join(temporaryFolder('download'), 'file')
     await download({ url: 'data:,expected', sha256 }, file)
     assert.equal(fs.readFileSync(file, 'utf8'), 'expected')
   })
 
   test('a downloaded file is rejected and not saved if its checksum differs from the pinned one', async () => {
-    const { download } = await import('../../../scripts/support/download.mjs')
+    const { download } = require('../../../scripts/support/download.mjs')
     const file = path.join(temporaryFolder('download'), 'file')
     await assert.rejects(download({ url: 'data:,changed', sha256 }, file), /has the SHA-256 checksum/)
     assert.equal(fs.existsSync(file), false)
