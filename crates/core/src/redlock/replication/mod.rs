@@ -18,8 +18,8 @@
 //!    nodes that were repaired since that request. If there is no such quorum, the lock is lost. Without this rule, the
 //!    lock would survive a program that deletes its key from one node after the other.
 //! 5. A node that has restarted is exempt from rule 4 if the keys are restored before any process has requested a new
-//!    lock from it, which the absence of a [`GrantMark`](crate::GrantMark) proves. Otherwise the node is excluded from the lock until a
-//!    quorum of the other nodes has acknowledged an extension.
+//!    lock from it, which the absence of a [`GrantMark`](crate::GrantMark) proves. Otherwise the node is excluded from
+//!    the lock until a quorum of the other nodes has acknowledged an extension.
 //! 6. A release is retried on each node that may have the keys, until it succeeds or the keys have expired.
 
 mod events;
