@@ -60,6 +60,8 @@ const SETUPS = [
   ['db: 2, which it ignores', FIVE, ioredis(), { db: 2 }],
   ['the prefix of node-redis 3', FOUR, nodeRedis3({ prefix: 'a:', keyPrefix: 'b:' }), {}],
   ['a prefix that node-redis 4 ignores', FOUR, nodeRedis4({ prefix: 'a:', keyPrefix: 'b:' }), {}],
+  ['a prefix of ioredis that ends with a space', FIVE, ioredis({ keyPrefix: 'shop ' }), {}],
+  ['a prefix of node-redis 3 that ends with a space', FOUR, nodeRedis3({ prefix: 'shop ' }), {}],
   ['a prefix that ioredis ignores', FIVE, ioredis({ prefix: 'a:' }), {}],
 ]
 
