@@ -27,6 +27,12 @@ for (const [prefix, cause] of [
   })
 }
 
+test('the refusal of a prefix does not print the comment or the lines that have slipped into it', () => {
+  for (const keyPrefix of ['shop:\nPASSWORD=s3cret', '"shop:\r\nPASSWORD=s3cret', 'shop: # password s3cret']) {
+    assert.throws(() => parseOptions({ nodes, keyPrefix }), { message: /^(?!.*s3cret).*; got .*shop:/s })
+  }
+})
+
 test("an unusual prefix is kept if it is well-formed, a client's own, or for locks in memory", () => {
   for (const options of [
     { nodes, keyPrefix: "bob's shop:" },

@@ -87,7 +87,8 @@ export function assertNoEnvFileResidue(name: string, prefix: string): void {
   const [, expected] = ENV_FILE_RESIDUES.find(([pattern]) => pattern.test(prefix)) ?? []
   if (expected === undefined) return
 
-  const error = invalidArgValue(name, expected, prefix)
+  // What follows a line break or begins a comment is other text of the env file, which may be a password.
+  const error = invalidArgValue(name, expected, prefix.replace(/([\r\n]+|\s#)[^\r\n].*/s, '$1…'))
   error.message +=
     '. Correct it where it is set. That renames the locks, so first stop any process that uses this value'
   throw error
