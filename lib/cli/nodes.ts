@@ -6,11 +6,12 @@ import { connectNode } from '../admin/connection'
 import { type Keyspace, openKeyspace } from '../admin/keyspace'
 import { invalidArgPrivate, invalidArgRedacted } from '../errors/arguments'
 import { findNodes, missingNodesError } from '../options/env'
-import { assertNoEnvFileResidue, validateKeyPrefix } from '../options/keys'
+import { assertNoEnvFileResidue, hasEnvFileResidue, validateKeyPrefix } from '../options/keys'
 import { parseUrl, splitUrls } from '../options/node-urls'
 import { parseNodes, tagNodes, validateSharded } from '../options/nodes'
 import { findHashTag } from '../storage/partitions'
 import type { CommonOptions } from './command'
+import { readMemberships } from './membership'
 
 /** The same as the default connect timeout of services, so that a server that is merely slow does not appear down. */
 const TIMEOUT_MS = 2000
@@ -33,19 +34,29 @@ interface NodeInput {
 }
 
 /** Connects to each node. A node that cannot be reached is part of the result too, with its `error`. */
-export function connectNodes(options: CommonOptions): Promise<Keyspace> {
+export async function connectNodes(options: CommonOptions): Promise<Keyspace> {
   const { prefix = '', sharded = false } = options
   const keyPrefix = validateKeyPrefix(prefix, '--prefix')
-  assertNoEnvFileResidue('--prefix', keyPrefix)
   const { nodeConfigs, names } = parseNodes(resolveNodes(options), '--nodes', (i) => `--nodes (URL ${i + 1})`)
 
   if (sharded)
     validateSharded(nodeConfigs, keyPrefix, { nodes: '--nodes', keyPrefix: '--prefix', sharded: '--sharded' })
   else assertTaggedIfCluster(nodeConfigs, keyPrefix)
 
-  return openKeyspace({ keyPrefix, sharded }, sharded ? nodeConfigs : tagNodes(nodeConfigs, keyPrefix), (config, i) =>
+  const configs = sharded ? nodeConfigs : tagNodes(nodeConfigs, keyPrefix)
+  const keyspace = await openKeyspace({ keyPrefix, sharded }, configs, (config, i) =>
     connectNode(config, names[i] as string, TIMEOUT_MS),
   )
+  await checkPrefixSpelling(keyspace)
+  return keyspace
+}
+
+/** Services may lock under a prefix that looks mistyped, such as a client's own. Operators must reach those locks. */
+async function checkPrefixSpelling({ keyPrefix, places }: Keyspace): Promise<void> {
+  if (!hasEnvFileResidue(keyPrefix)) return
+
+  const memberships = await Promise.all(places.map(({ nodes, prefixes }) => readMemberships(nodes, prefixes)))
+  if (memberships.flat().length === 0) assertNoEnvFileResidue('--prefix', keyPrefix)
 }
 
 function assertTaggedIfCluster(nodeConfigs: NodeConfig[], keyPrefix: string): void {

@@ -79,6 +79,10 @@ export function validateKeyPrefix(prefix: unknown, name = 'keyPrefix'): string {
   return prefix
 }
 
+export function hasEnvFileResidue(prefix: string): boolean {
+  return ENV_FILE_RESIDUES.some(([pattern]) => pattern.test(prefix))
+}
+
 /**
  * Refuses a prefix or namespace that looks like the raw text of an env file, because its locks would not exclude those
  * of a process that has parsed the same line. We do not trim it, because that would rename the keys silently.
