@@ -141,7 +141,11 @@ export const mutants = {
   ],
   SamePermitTwice: [
     'A call requests a permit that another call in its process is using.',
-    ['queue/local/permits.rs', ' - queue.permits.used;', ';'],
+    [
+      'queue/local/permits.rs',
+      'PermitMask::below(handle.mode.permit_count()) - queue.permits.used',
+      'PermitMask::below(handle.mode.permit_count())',
+    ],
   ],
   BlindRelease: [
     'A release deletes the key even if another client holds it.',

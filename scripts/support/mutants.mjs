@@ -2,7 +2,7 @@
 // `crates/sim/mutants.mjs`. A build per mutant would take minutes, so one program contains them all, and the environment
 // variable QUORLOCK_MUTANT selects one at run time.
 
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import { mutants } from '../../crates/sim/mutants.mjs'
 import { root } from './addon.mjs'
@@ -31,7 +31,10 @@ debug-assertions = false
 
 /** Builds `crates/<crate>` with the mutants, and returns the program's path. Exits this process if the build fails. */
 export async function buildMutants(crate) {
-  for (const [path, text] of plantMutants()) writeIfChanged(join(copy, path), text)
+  const files = new Map(plantMutants().map(([path, text]) => [join(copy, path), text]))
+  for (const [path, text] of files) writeIfChanged(path, text)
+  // A file that has since been moved would clash with its successor.
+  for (const path of listFiles(join(copy, 'crates'))) if (!files.has(path)) rmSync(path)
 
   const args = ['build', '--quiet', '--package', `quorlock-${crate}`, '--profile', 'search']
   args.push('--target-dir', join(root, 'target'))
