@@ -179,8 +179,8 @@ export const mutants = {
       `context.note_round_trip(node, request.sent_at);
       if request.is_extension && vote.error.is_some() {
         for node in self.maybe_held_on.iter() {
-          let body = RequestBody { keys: &self.keys, id: self.id, meta: self.meta };
-          context.send(node, self.slot, RequestKind::Untracked, Command::Release, body);
+          let body = crate::redlock::context::RequestBody { keys: &self.keys, id: self.id, meta: self.meta };
+          context.send(node, self.slot, RequestKind::Untracked, crate::Command::Release, body);
         }
       }`,
     ],
