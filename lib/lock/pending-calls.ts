@@ -2,13 +2,14 @@
 
 import { waitLimitError } from '../errors/messages'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
+import { Cancellation } from '../runtime/cancellation'
 import type { LockKey } from '../types'
 import { limitWait } from './wait-limit'
 
 /** How the work behind a call learns of its cancellation, and reports on its progress. */
 export interface CallProgress {
   /** Aborts when the call is cancelled. */
-  readonly signal: AbortSignal
+  readonly signal: Cancellation
   /** Whether another holder is known to be in the call's way. */
   isBlocked: boolean
   /** Makes the call impossible to cancel, typically because it has got its lock. */
@@ -40,7 +41,7 @@ export class PendingCalls {
     if (signal?.aborted) return Promise.reject(getAbortReason(signal))
 
     return new Promise((resolve, reject) => {
-      const controller = new AbortController()
+      const cancellation = new Cancellation()
       const detach = () => {
         stopListeningForAbort(call)
         this.#calls.delete(call)
@@ -48,9 +49,9 @@ export class PendingCalls {
       const cancel = (reason: unknown) => {
         detach()
         reject(reason)
-        controller.abort(reason)
+        cancellation.abort(reason)
       }
-      const progress = { signal: controller.signal, isBlocked: false, detach }
+      const progress = { signal: cancellation, isBlocked: false, detach }
       const call: PendingCall = { key, progress, cancel, signal: null }
 
       if (signal !== null) listenForAbort(signal, call, () => cancel(getAbortReason(signal)))

@@ -1,14 +1,16 @@
 // Shares out the connections of the user's pool among the calls that need one for an attempt (transaction.ts).
 
 import type { Pool, PoolClient } from 'pg'
-import { endOfTurn, lazyTimers, now, systemClock, timeoutError } from '../runtime/clock'
+import type { Cancellation } from '../runtime/cancellation'
+import { endOfTurn, now, systemClock, timeoutError } from '../runtime/clock'
+import { sharedTimers } from '../runtime/shared-timers'
 
 /** How long a call is prepared to wait for a connection. */
 export interface Patience {
   readonly answerTimeoutMs: number
   /** When the call's `wait` ends. */
   readonly deadline: number
-  readonly signal: AbortSignal
+  readonly signal: Cancellation
 }
 
 /** The permission for one statement to wait inside Postgres. */
@@ -198,7 +200,7 @@ export class Connections {
       else request.fail(timeoutError('the pool had no connection', now() - startedAt))
     }
     // As in `withTimeout`, a connection that has arrived while the event loop was blocked still counts.
-    const schedule = (ms: number) => lazyTimers.after(ms, () => endOfTurn().then(check))
+    const schedule = (ms: number) => sharedTimers.after(ms, () => endOfTurn().then(check))
 
     let cancel = schedule(patience.answerTimeoutMs)
     return () => cancel()

@@ -27,6 +27,7 @@ import { type LockRequest, parseRequest } from '../options/request'
 import type { RetryPolicy } from '../options/retry'
 import { parseOptions, type Settings } from '../options/settings'
 import { MAX_TTL_MS } from '../options/table'
+import type { Cancellation } from '../runtime/cancellation'
 import { now, sleep } from '../runtime/clock'
 import { getErrorMessage } from '../runtime/warnings'
 import type * as api from '../types'
@@ -160,7 +161,11 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     return { ...request, advisoryLocks, retry: request.retry ?? retry }
   }
 
-  #lockInMemory(key: api.LockKey, ttl: number, options: api.AcquireOptions): Promise<Lease> {
+  #lockInMemory(
+    key: api.LockKey,
+    ttl: number,
+    options: Omit<api.AcquireOptions, 'signal'> & { signal?: Cancellation },
+  ): Promise<Lease> {
     return this.#memory.acquire(parseRequest(this.#memorySettings, 'acquire', key, ttl, options))
   }
 
@@ -170,7 +175,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
    */
   async #acquireLocalLock(
     { key, advisoryLocks, retry }: PostgresRequest,
-    signal: AbortSignal,
+    signal: Cancellation,
     callAttempts: CallAttempts,
   ): Promise<Lease> {
     const { ids, shared } = advisoryLocks
@@ -255,7 +260,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     { advisoryLocks }: PostgresRequest,
     deadline: number,
     plan: WaitPlan,
-    signal: AbortSignal,
+    signal: Cancellation,
     callAttempts: CallAttempts,
   ): Promise<Transaction | Refusal> {
     // Postgres is meant to be silent while a statement waits for a lock.
@@ -272,14 +277,18 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const wait = plan.getWait()
     if (wait !== null) signal.onabort = () => callAttempts.leaveAttempt(() => transaction.interruptWait())
 
-    return (await transaction.begin(advisoryLocks, wait, now() < deadline)) ?? transaction
+    try {
+      return (await transaction.begin(advisoryLocks, wait, now() < deadline)) ?? transaction
+    } finally {
+      signal.onabort = null
+    }
   }
 }
 
-function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<unknown> {
+function sleepUnlessAborted(ms: number, signal: Cancellation): Promise<unknown> {
   return new Promise((resolve) => {
     sleep(ms).then(resolve)
-    signal.onabort = resolve
+    signal.onabort = () => resolve(undefined)
   })
 }
 

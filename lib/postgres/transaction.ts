@@ -5,8 +5,9 @@ import type { Duplex } from 'node:stream'
 import type { DatabaseError, PoolClient, QueryConfig, QueryResult } from 'pg'
 import { MAX_MS } from '../errors/validate'
 import { TIMING } from '../options/timing'
-import { lazyTimers, withTimeout } from '../runtime/clock'
+import { withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
+import { sharedTimers } from '../runtime/shared-timers'
 import type { VoteCode } from '../types'
 import type { Connections, Patience } from './connections'
 
@@ -228,7 +229,7 @@ export class Transaction {
     reply.catch(() => this.#destroy())
 
     try {
-      await withTimeout(this.#answerTimeoutMs, reply, 'no answer', lazyTimers)
+      await withTimeout(this.#answerTimeoutMs, reply, 'no answer', sharedTimers)
     } catch (error) {
       this.#isSilent = true
       this.onFault()
@@ -253,12 +254,12 @@ export class Transaction {
       await this.#lastQuery
       this.#scheduleKeepAlive()
     }
-    this.#cancelKeepAlive = lazyTimers.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
+    this.#cancelKeepAlive = sharedTimers.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
   async #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
     try {
-      return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer', lazyTimers)
+      return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer', sharedTimers)
     } catch (error) {
       this.#destroy()
       throw error

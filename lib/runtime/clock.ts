@@ -63,38 +63,6 @@ export const systemClock: Clock = Object.freeze({
   },
 })
 
-/** For how long `lazyTimers` puts off the start of a timer, at most. */
-const LAZY_START_MS = 10
-
-let nextLazyStart: Promise<void> | null = null
-
-/**
- * Timers for timeouts that are nearly always cancelled at once, such as that of a query. Cancelling a timer of
- * `systemClock` is slow, because Node.js builds an error for it. So these first wait together for one short timer, and
- * only those that are still needed then get their own. That short timer keeps the process alive.
- */
-export const lazyTimers: Pick<Clock, 'after'> = Object.freeze({
-  after(ms: number, fn: () => void, options?: TimerOptions) {
-    if (ms <= LAZY_START_MS) return systemClock.after(ms, fn, options)
-
-    const dueAt = now() + ms
-    let isCancelled = false
-    let cancelTimer: (() => void) | undefined
-
-    nextLazyStart ??= wait(LAZY_START_MS).then(() => {
-      nextLazyStart = null
-    })
-    nextLazyStart.then(() => {
-      if (!isCancelled) cancelTimer = systemClock.after(Math.max(1, Math.ceil(dueAt - now())), fn, options)
-    })
-
-    return () => {
-      isCancelled = true
-      cancelTimer?.()
-    }
-  },
-})
-
 export function sleep(ms: number): Promise<void> {
   return wait(ms)
 }

@@ -1,0 +1,79 @@
+// Timers for timeouts that are nearly always cancelled, such as that of a query.
+//
+// Cancelling a timer of `systemClock` is slow, because Node.js builds an error for it. Timeouts of the same length end in
+// the order in which they began, so here they form a list, and share one timer for its head.
+
+import { type Clock, now, sleep, systemClock, type TimerOptions } from './clock'
+
+/** For how long the timer of an empty list stays for the next timeout. It keeps the process alive meanwhile. */
+const LINGER_MS = 10
+
+interface Timeout {
+  readonly dueAt: number
+  readonly fn: () => void
+}
+
+class TimeoutList {
+  readonly #timeouts = new Set<Timeout>()
+  readonly #options: TimerOptions
+  readonly #onEnd: () => void
+  #cancelTimer: (() => void) | null = null
+  #isLingering = false
+
+  constructor(options: TimerOptions, onEnd: () => void) {
+    this.#options = options
+    this.#onEnd = onEnd
+  }
+
+  add(ms: number, fn: () => void): () => void {
+    const timeout = { dueAt: now() + ms, fn }
+    this.#timeouts.add(timeout)
+    if (this.#cancelTimer === null) this.#startTimer(ms)
+
+    return () => {
+      if (this.#timeouts.delete(timeout)) this.#endIfUnused()
+    }
+  }
+
+  #startTimer(ms: number): void {
+    this.#cancelTimer = systemClock.after(Math.ceil(ms), () => this.#fire(), this.#options)
+  }
+
+  #fire(): void {
+    const firedAt = now()
+    for (const timeout of this.#timeouts) {
+      if (timeout.dueAt > firedAt) {
+        this.#startTimer(timeout.dueAt - firedAt)
+        return
+      }
+
+      this.#timeouts.delete(timeout)
+      timeout.fn()
+    }
+    this.#cancelTimer = null
+    this.#endIfUnused()
+  }
+
+  async #endIfUnused(): Promise<void> {
+    if (this.#timeouts.size > 0 || this.#isLingering) return
+
+    this.#isLingering = true
+    await sleep(LINGER_MS)
+    this.#isLingering = false
+    if (this.#timeouts.size > 0) return
+
+    this.#cancelTimer?.()
+    this.#onEnd()
+  }
+}
+
+/** By the length of their timeouts. */
+const lists = { ref: new Map<number, TimeoutList>(), unref: new Map<number, TimeoutList>() }
+
+/** Like `systemClock`, except that `fn` must not throw, and does not run in the async context of its caller. */
+export const sharedTimers: Pick<Clock, 'after'> = Object.freeze({
+  after(ms: number, fn: () => void, options: TimerOptions = {}) {
+    const byLength = options.unref ? lists.unref : lists.ref
+    return byLength.getOrInsertComputed(ms, () => new TimeoutList(options, () => byLength.delete(ms))).add(ms, fn)
+  },
+})
