@@ -58,7 +58,7 @@ export class PendingCalls {
       this.#calls.add(call)
       if (this.#waitLimitMs !== null) this.#limitWait(call, this.#waitLimitMs)
 
-      work(progress).then(resolve, reject).finally(detach)
+      work(progress).then(resolve, reject).then(detach)
     })
   }
 

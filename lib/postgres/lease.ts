@@ -161,21 +161,23 @@ export class PostgresLease extends Lease {
     return this.#ttlLock.findLoss()?.reason
   }
 
-  /**
-   * Releases the local lock only after Postgres has replied, so that the next call does not find the key still locked.
-   */
   #end(): Promise<'released' | 'unknown'> {
     this.#cancelExpiry?.()
-    this.#endPromise ??= this.#transaction
-      .end()
-      .then(
-        () => 'released' as const,
-        () => 'unknown' as const,
-      )
-      .finally(() => {
-        this.#callAttempts.end()
-        return Promise.all([this.#ttlLock.release(), this.#localLock.release()])
-      })
+    this.#endPromise ??= this.#releaseParts()
     return this.#endPromise
+  }
+
+  /** Releases the local lock only after Postgres has replied, so that the next call does not find the key still locked. */
+  async #releaseParts(): Promise<'released' | 'unknown'> {
+    try {
+      await this.#transaction.end()
+      return 'released'
+    } catch {
+      return 'unknown'
+    } finally {
+      this.#callAttempts.end()
+      this.#ttlLock.release()
+      await this.#localLock.release()
+    }
   }
 }

@@ -9,7 +9,7 @@ import { withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import { sharedTimers } from '../runtime/shared-timers'
 import type { VoteCode } from '../types'
-import type { Connections, Patience } from './connections'
+import type { Connections, Patience, WaitPermit } from './connections'
 
 /** The advisory locks that one call needs. */
 export interface AdvisoryLocks {
@@ -40,13 +40,16 @@ export interface Refusal {
   readonly hasYielded: boolean
 }
 
-/** The one row that the last statement of `buildAttemptSql` returns. */
+/** The one row that `buildAttemptSql` returns. */
 interface AttemptRow {
-  /** The id of the first lock that was unavailable. */
+  /** The id of the first lock that was unavailable, or {@link REPLICA}. */
   refused: string | null
-  /** If shared holders have that lock, the ids of all that they have. */
+}
+
+/** The one row that `buildRefusalSql` returns. */
+interface RefusalRow {
+  /** The ids of the locks that have shared holders, if the refused lock may be one of them. */
   sharers: string[] | null
-  replica: boolean
   pid: number
 }
 
@@ -64,6 +67,9 @@ const MIN_IDLE_TIMEOUT_MS = 60_000
 
 /** The SQLSTATEs with which a `lock_timeout` can end a statement, if it strikes just as the lock is granted. */
 const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
+
+/** What an attempt reports in place of an id if its server is a replica. */
+const REPLICA = 'replica'
 
 function noop(): void {}
 
@@ -86,8 +92,8 @@ export class Transaction {
   readonly #client: ClientWithProcessId
   readonly #answerTimeoutMs: number
   readonly #onError = () => this.#destroy()
-  /** Resolves when the latest statement has succeeded or failed. */
-  #lastQuery: Promise<unknown> = Promise.resolve()
+  /** Resolves when the latest statement has succeeded or failed. Null if it already has. */
+  #lastQuery: Promise<unknown> | null = null
   /** The longest TTL that the locks have had. */
   #longestTtl: number
   #isSilent = false
@@ -125,20 +131,31 @@ export class Transaction {
    * locks for a moment, which could refuse other calls.
    */
   async begin(locks: AdvisoryLocks, wait: BlockingWait | null, canWait: boolean): Promise<Refusal | null> {
-    const buildSql = (permitted: BlockingWait | null) => buildAttemptSql(locks, this.#idleTimeoutMs, permitted, canWait)
-
     const evict = wait?.isForReaders ? null : () => this.interruptWait()
     const permit = wait && this.#connections.permitWait(wait.timeoutMs, evict)
+
+    let reply: Reply
     if (wait === null || permit === null) {
-      return this.#handleReply(await this.#query(buildSql(null)), { hasYielded: wait !== null })
+      reply = await this.#query(buildAttemptSql(locks, this.#idleTimeoutMs, null))
+    } else {
+      const replyInTime = await this.#waitForLocks(locks, { ...wait, timeoutMs: permit.timeoutMs }, permit)
+      if (replyInTime === null) return { id: wait.ids[0] as string, sharedIds: null, isPooled: false, hasYielded: true }
+      reply = replyInTime
     }
 
-    const permitted = { ...wait, timeoutMs: permit.timeoutMs }
-    try {
-      return await this.#waitForLocks(buildSql(permitted), permitted, { hasYielded: permit.isBrief })
-    } finally {
-      permit.end(this.#isInterrupted)
+    const { refused } = getSelectedRow<AttemptRow>(reply)
+    if (refused === null) {
+      this.#scheduleKeepAlive()
+      return null
     }
+    if (refused === REPLICA) {
+      // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
+      this.#destroy()
+      throw voteError('NOT_MASTER', 'this server is a replica')
+    }
+
+    const hasYielded = permit === null ? wait !== null : permit.isBrief
+    return { ...(await this.#endAfterRefusal(refused, canWait && !locks.shared ? locks.ids : null)), hasYielded }
   }
 
   /** Ends a statement that is waiting for a lock, by destroying the connection. The attempt then counts as refused. */
@@ -149,45 +166,36 @@ export class Transaction {
     this.#destroy()
   }
 
-  async #waitForLocks(
-    text: string,
-    wait: BlockingWait,
-    ifRefused: Pick<Refusal, 'hasYielded'>,
-  ): Promise<Refusal | null> {
-    const interruption = { id: wait.ids[0] as string, sharedIds: null, isPooled: false, hasYielded: true }
-    let reply: Reply
-
+  /** Resolves to null if the wait was interrupted. */
+  async #waitForLocks(locks: AdvisoryLocks, wait: BlockingWait, permit: WaitPermit): Promise<Reply | null> {
     this.#isWaiting = true
     try {
       // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
-      const query = { text, query_timeout: MAX_MS }
-      reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + wait.timeoutMs))
+      const query = { text: buildAttemptSql(locks, this.#idleTimeoutMs, wait), query_timeout: MAX_MS }
+      const reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + wait.timeoutMs))
+      return this.#isInterrupted ? null : reply
     } catch (error) {
-      if (this.#isInterrupted || WAIT_ENDED.has((error as DatabaseError).code)) return interruption
+      if (this.#isInterrupted || WAIT_ENDED.has((error as DatabaseError).code)) return null
       throw error
     } finally {
       this.#isWaiting = false
+      permit.end(this.#isInterrupted)
     }
-
-    return this.#isInterrupted ? interruption : this.#handleReply(reply, ifRefused)
   }
 
-  async #handleReply(reply: Reply, { hasYielded }: Pick<Refusal, 'hasYielded'>): Promise<Refusal | null> {
-    const { rows } = (reply as QueryResult[]).at(-1) as QueryResult
-    const { refused, sharers, replica, pid }: AttemptRow = rows[0]
-    if (replica) {
-      // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
-      this.#destroy()
-      throw voteError('NOT_MASTER', 'this server is a replica')
-    }
+  /**
+   * Ends the transaction, and finds out in the same round trip how the call should wait. An attempt that succeeds thus
+   * does not pay for those questions.
+   *
+   * @param idsToExamine the locks whose shared holders matter, if any
+   */
+  async #endAfterRefusal(id: string, idsToExamine: readonly string[] | null): Promise<Omit<Refusal, 'hasYielded'>> {
+    const reply = await this.#query(buildRefusalSql(id, idsToExamine))
+    this.#releaseClient({ isReusable: true })
 
-    if (refused === null) {
-      this.#scheduleKeepAlive()
-      return null
-    }
-
-    await this.end()
-    return { id: refused, sharedIds: sharers, isPooled: pid !== this.#client.processID, hasYielded }
+    // The lock may have become free since the attempt, and then it is not among those that are shared.
+    const { sharers, pid } = getSelectedRow<RefusalRow>(reply)
+    return { id, sharedIds: sharers?.includes(id) ? sharers : null, isPooled: pid !== this.#client.processID }
   }
 
   /**
@@ -257,22 +265,26 @@ export class Transaction {
     this.#cancelKeepAlive = sharedTimers.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
-  async #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
-    try {
-      return await withTimeout(timeoutMs, this.#enqueue(query), 'no answer', sharedTimers)
-    } catch (error) {
+  #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
+    return withTimeout(timeoutMs, this.#enqueue(query), 'no answer', sharedTimers).catch((error: unknown) => {
       this.#destroy()
       throw error
-    }
+    })
   }
 
   /** We queue the statements ourselves, because pg has deprecated its own queue. */
   #enqueue(query: string | QueryConfig): Promise<Reply> {
-    const reply = this.#lastQuery.then(() => {
+    const send = async () => {
       if (this.#isReleased) throw voteError('CONNECT', 'the connection was ended')
-      return this.#client.query(query)
-    })
-    this.#lastQuery = reply.catch(noop)
+      return await this.#client.query(query)
+    }
+    const onSettled = () => {
+      if (this.#lastQuery === settled) this.#lastQuery = null
+    }
+
+    const reply = this.#lastQuery?.then(send) ?? send()
+    const settled = reply.then(onSettled, onSettled)
+    this.#lastQuery = settled
     return reply
   }
 
@@ -308,12 +320,7 @@ function buildKeepAliveSql(idleTimeoutMs: number): string {
  * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
  * could each get some of them, and both fail.
  */
-function buildAttemptSql(
-  { ids, shared }: AdvisoryLocks,
-  idleTimeoutMs: number,
-  wait: BlockingWait | null,
-  canWait: boolean,
-): string {
+function buildAttemptSql({ ids, shared }: AdvisoryLocks, idleTimeoutMs: number, wait: BlockingWait | null): string {
   const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
   const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN '${id}'`)
 
@@ -321,18 +328,21 @@ function buildAttemptSql(
       BEGIN ISOLATION LEVEL READ COMMITTED;
       ${buildKeepAliveSql(idleTimeoutMs)};
       ${wait === null ? '' : buildWaitSql(wait, shared)}
-      SELECT refused, ${canWait && !shared ? buildSharersSql(ids) : 'NULL'} AS sharers,
-        pg_is_in_recovery() AS replica, pg_backend_pid() AS pid
-      FROM (SELECT CASE ${tries.join(' ')} END AS refused) AS tried`
+      SELECT CASE WHEN pg_is_in_recovery() THEN '${REPLICA}' ${tries.join(' ')} END AS refused`
+}
+
+function buildRefusalSql(refusedId: string, idsToExamine: readonly string[] | null): string {
+  const sharers = idsToExamine === null ? 'NULL' : buildSharersSql(refusedId, idsToExamine)
+  return `SELECT ${sharers} AS sharers, pg_backend_pid() AS pid; COMMIT`
 }
 
 /**
  * Builds the expression that lists the locks with shared holders, if the refused lock is one. A lock has such holders if
  * it is only available in shared mode.
  */
-function buildSharersSql(ids: readonly string[]): string {
+function buildSharersSql(refusedId: string, ids: readonly string[]): string {
   return `
-        CASE WHEN pg_try_advisory_xact_lock_shared(refused::bigint) THEN ARRAY(
+        CASE WHEN pg_try_advisory_xact_lock_shared('${refusedId}'::bigint) THEN ARRAY(
           SELECT k::text FROM unnest('{${ids}}'::bigint[]) AS k
           WHERE CASE WHEN pg_try_advisory_xact_lock(k) THEN false ELSE pg_try_advisory_xact_lock_shared(k) END
         ) END`
@@ -364,6 +374,11 @@ function buildWaitSql({ ids, timeoutMs }: BlockingWait, shared: boolean): string
   EXCEPTION WHEN lock_not_available THEN
   END $$;
   SET LOCAL statement_timeout TO DEFAULT;`
+}
+
+/** Returns the row of the one SELECT among several statements. */
+function getSelectedRow<Row>(reply: Reply): Row {
+  return (reply as QueryResult[]).find(({ rows }) => rows.length > 0)?.rows[0]
 }
 
 function compareIds(one: string, other: string): number {

@@ -74,21 +74,22 @@ export function sleep(ms: number): Promise<void> {
  * After the event loop has been blocked, Node.js runs timers before it reads sockets. The rejection therefore waits for
  * the end of the turn, so that a reply that arrived in the meantime still counts.
  */
-export async function withTimeout<T>(
+export function withTimeout<T>(
   ms: number,
   promise: T | PromiseLike<T>,
   problem: string,
   timers: Pick<Clock, 'after'> = systemClock,
 ): Promise<T> {
-  const outcome = Promise.withResolvers<T>()
-  const cancelTimer = timers.after(ms, () => endOfTurn().then(() => outcome.reject(timeoutError(problem, ms))))
-  Promise.resolve(promise).then(outcome.resolve, outcome.reject)
-
-  try {
-    return await outcome.promise
-  } finally {
-    cancelTimer()
-  }
+  return new Promise((resolve, reject) => {
+    const cancelTimer = timers.after(ms, () => endOfTurn().then(() => reject(timeoutError(problem, ms))))
+    const settleWith =
+      <Value>(settle: (value: Value) => void) =>
+      (value: Value) => {
+        cancelTimer()
+        settle(value)
+      }
+    Promise.resolve(promise).then(settleWith(resolve), settleWith(reject))
+  })
 }
 
 export function timeoutError(problem: string, ms: number): Error {
