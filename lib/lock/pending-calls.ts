@@ -3,6 +3,7 @@
 import { waitLimitError } from '../errors/messages'
 import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
 import { Cancellation } from '../runtime/cancellation'
+import { type Link, LinkedList } from '../runtime/linked-list'
 import type { LockKey } from '../types'
 import { limitWait } from './wait-limit'
 
@@ -30,7 +31,7 @@ interface PendingCall {
  * the work behind it takes to notice.
  */
 export class PendingCalls {
-  readonly #calls = new Set<PendingCall>()
+  readonly #calls = new LinkedList<PendingCall>()
   #waitLimitMs: number | null = null
 
   /** Runs `work`, and settles as it does, unless the call is cancelled first. */
@@ -44,7 +45,7 @@ export class PendingCalls {
       const cancellation = new Cancellation()
       const detach = () => {
         stopListeningForAbort(call)
-        this.#calls.delete(call)
+        this.#calls.delete(link)
       }
       const cancel = (reason: unknown) => {
         detach()
@@ -54,9 +55,9 @@ export class PendingCalls {
       const progress = { signal: cancellation, isBlocked: false, detach }
       const call: PendingCall = { key, progress, cancel, signal: null }
 
+      const link = this.#calls.push(call)
       if (signal !== null) listenForAbort(signal, call, () => cancel(getAbortReason(signal)))
-      this.#calls.add(call)
-      if (this.#waitLimitMs !== null) this.#limitWait(call, this.#waitLimitMs)
+      if (this.#waitLimitMs !== null) this.#limitWait(link, this.#waitLimitMs)
 
       work(progress).then(resolve, reject).then(detach)
     })
@@ -64,17 +65,18 @@ export class PendingCalls {
 
   limitWaits(limitMs: number): void {
     this.#waitLimitMs = limitMs
-    for (const call of this.#calls) this.#limitWait(call, limitMs)
+    for (const link of this.#calls.links()) this.#limitWait(link, limitMs)
   }
 
   /** Cancels every call, each with an error of its own. */
   rejectAll(createError: (operation: 'lock', key: LockKey) => Error): void {
-    for (const call of [...this.#calls]) call.cancel(createError('lock', call.key))
+    for (const { value: call } of this.#calls.links()) call.cancel(createError('lock', call.key))
   }
 
-  #limitWait(call: PendingCall, limitMs: number): void {
+  #limitWait(link: Link<PendingCall>, limitMs: number): void {
+    const call = link.value
     const waitingCall = {
-      hasEnded: () => !this.#calls.has(call),
+      hasEnded: () => !this.#calls.has(link),
       isBlocked: () => call.progress.isBlocked,
       reject: () => call.cancel(waitLimitError(call.key)),
     }

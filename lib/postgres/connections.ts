@@ -3,6 +3,7 @@
 import type { Pool, PoolClient } from 'pg'
 import type { Cancellation } from '../runtime/cancellation'
 import { endOfTurn, now, systemClock, timeoutError } from '../runtime/clock'
+import { LinkedList } from '../runtime/linked-list'
 import { sharedTimers } from '../runtime/shared-timers'
 
 /** How long a call is prepared to wait for a connection. */
@@ -51,7 +52,7 @@ const connectionsByPool = new WeakMap<Pool, Connections>()
  */
 export class Connections {
   readonly #pool: Pool
-  readonly #queue = new Set<Request>()
+  readonly #queue = new LinkedList<Request>()
   /** How many connections the pool has been asked for, and has not provided yet. */
   #askedCount = 0
   #inUseCount = 0
@@ -98,7 +99,7 @@ export class Connections {
 
     const settle = () => {
       request.isSettled = true
-      this.#queue.delete(request)
+      if (place !== null) this.#queue.delete(place)
       signal.onabort = null
       cancelTimeout()
     }
@@ -116,12 +117,10 @@ export class Connections {
     }
     const cancelTimeout = this.#startTimeout(request, patience)
 
-    if (this.#isFull || this.#queue.size > 0) {
-      this.#queue.add(request)
-      signal.onabort = () => request.fail(signal.reason)
-    } else {
-      this.#askPool(request)
-    }
+    const place = this.#isFull || this.#queue.size > 0 ? this.#queue.push(request) : null
+    if (place === null) this.#askPool(request)
+    else signal.onabort = () => request.fail(signal.reason)
+
     return promise
   }
 
@@ -216,11 +215,9 @@ export class Connections {
   }
 
   #serveQueue(): void {
-    for (const request of this.#queue) {
-      if (this.#isFull) return
-
-      this.#queue.delete(request)
-      this.#askPool(request)
+    for (let head = this.#queue.first; head !== null && !this.#isFull; head = this.#queue.first) {
+      this.#queue.delete(head)
+      this.#askPool(head.value)
     }
   }
 

@@ -3,10 +3,15 @@
 // Cancelling a timer of `systemClock` is slow, because Node.js builds an error for it. Timeouts of the same length end in
 // the order in which they began, so here they form a list, and share one timer for its head.
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { type Clock, now, sleep, systemClock, type TimerOptions } from './clock'
+import { LinkedList } from './linked-list'
 
 /** For how long the timer of an empty list stays for the next timeout. It keeps the process alive meanwhile. */
 const LINGER_MS = 10
+
+/** A timer serves many calls, so it must neither keep the async context of one of them alive, nor lend it to the others. */
+const runOutsideCalls = AsyncLocalStorage.snapshot()
 
 interface Timeout {
   readonly dueAt: number
@@ -14,7 +19,7 @@ interface Timeout {
 }
 
 class TimeoutList {
-  readonly #timeouts = new Set<Timeout>()
+  readonly #timeouts = new LinkedList<Timeout>()
   readonly #options: TimerOptions
   readonly #onEnd: () => void
   #cancelTimer: (() => void) | null = null
@@ -26,44 +31,48 @@ class TimeoutList {
   }
 
   add(ms: number, fn: () => void): () => void {
-    const timeout = { dueAt: now() + ms, fn }
-    this.#timeouts.add(timeout)
+    const link = this.#timeouts.push({ dueAt: now() + ms, fn })
     if (this.#cancelTimer === null) this.#startTimer(ms)
 
     return () => {
-      if (this.#timeouts.delete(timeout)) this.#endIfUnused()
+      if (!this.#timeouts.has(link)) return
+
+      this.#timeouts.delete(link)
+      this.#endIfUnused()
     }
   }
 
   #startTimer(ms: number): void {
-    this.#cancelTimer = systemClock.after(Math.ceil(ms), () => this.#fire(), this.#options)
+    this.#cancelTimer = runOutsideCalls(() => systemClock.after(Math.ceil(ms), () => this.#fire(), this.#options))
   }
 
   #fire(): void {
     const firedAt = now()
-    for (const timeout of this.#timeouts) {
+    for (let link = this.#timeouts.first; link !== null; link = this.#timeouts.first) {
+      const timeout = link.value
       if (timeout.dueAt > firedAt) {
         this.#startTimer(timeout.dueAt - firedAt)
         return
       }
 
-      this.#timeouts.delete(timeout)
+      this.#timeouts.delete(link)
       timeout.fn()
     }
     this.#cancelTimer = null
     this.#endIfUnused()
   }
 
-  async #endIfUnused(): Promise<void> {
+  #endIfUnused(): void {
     if (this.#timeouts.size > 0 || this.#isLingering) return
 
     this.#isLingering = true
-    await sleep(LINGER_MS)
-    this.#isLingering = false
-    if (this.#timeouts.size > 0) return
+    sleep(LINGER_MS).then(() => {
+      this.#isLingering = false
+      if (this.#timeouts.size > 0) return
 
-    this.#cancelTimer?.()
-    this.#onEnd()
+      this.#cancelTimer?.()
+      this.#onEnd()
+    })
   }
 }
 
