@@ -42,13 +42,13 @@ export interface Refusal {
 
 /** The one row that `buildAttemptSql` returns. */
 interface AttemptRow {
-  /** The id of the first lock that was unavailable, or {@link REPLICA}. */
+  /** The id of the first lock that was unavailable, followed by " shared" if readers have it. Or {@link REPLICA}. */
   refused: string | null
 }
 
 /** The one row that `buildRefusalSql` returns. */
 interface RefusalRow {
-  /** The ids of the locks that have shared holders, if the refused lock may be one of them. */
+  /** The ids of the locks that have shared holders, if the refused lock was one of them. */
   sharers: string[] | null
   pid: number
 }
@@ -136,9 +136,10 @@ export class Transaction {
 
     let reply: Reply
     if (wait === null || permit === null) {
-      reply = await this.#query(buildAttemptSql(locks, this.#idleTimeoutMs, null))
+      reply = await this.#query(buildAttemptSql(locks, this.#idleTimeoutMs, null, canWait))
     } else {
-      const replyInTime = await this.#waitForLocks(locks, { ...wait, timeoutMs: permit.timeoutMs }, permit)
+      const sql = buildAttemptSql(locks, this.#idleTimeoutMs, { ...wait, timeoutMs: permit.timeoutMs }, canWait)
+      const replyInTime = await this.#waitForLocks(sql, permit)
       if (replyInTime === null) return { id: wait.ids[0] as string, sharedIds: null, isPooled: false, hasYielded: true }
       reply = replyInTime
     }
@@ -154,8 +155,9 @@ export class Transaction {
       throw voteError('NOT_MASTER', 'this server is a replica')
     }
 
+    const [id, mode] = refused.split(' ') as [string, 'shared'?]
     const hasYielded = permit === null ? wait !== null : permit.isBrief
-    return { ...(await this.#endAfterRefusal(refused, canWait && !locks.shared ? locks.ids : null)), hasYielded }
+    return { id, hasYielded, ...(await this.#endAfterRefusal(mode === 'shared' ? locks.ids : null)) }
   }
 
   /** Ends a statement that is waiting for a lock, by destroying the connection. The attempt then counts as refused. */
@@ -167,12 +169,12 @@ export class Transaction {
   }
 
   /** Resolves to null if the wait was interrupted. */
-  async #waitForLocks(locks: AdvisoryLocks, wait: BlockingWait, permit: WaitPermit): Promise<Reply | null> {
+  async #waitForLocks(text: string, permit: WaitPermit): Promise<Reply | null> {
     this.#isWaiting = true
     try {
       // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
-      const query = { text: buildAttemptSql(locks, this.#idleTimeoutMs, wait), query_timeout: MAX_MS }
-      const reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + wait.timeoutMs))
+      const query = { text, query_timeout: MAX_MS }
+      const reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + permit.timeoutMs))
       return this.#isInterrupted ? null : reply
     } catch (error) {
       if (this.#isInterrupted || WAIT_ENDED.has((error as DatabaseError).code)) return null
@@ -189,13 +191,12 @@ export class Transaction {
    *
    * @param idsToExamine the locks whose shared holders matter, if any
    */
-  async #endAfterRefusal(id: string, idsToExamine: readonly string[] | null): Promise<Omit<Refusal, 'hasYielded'>> {
-    const reply = await this.#query(buildRefusalSql(id, idsToExamine))
+  async #endAfterRefusal(idsToExamine: readonly string[] | null): Promise<Pick<Refusal, 'sharedIds' | 'isPooled'>> {
+    const reply = await this.#query(buildRefusalSql(idsToExamine))
     this.#releaseClient({ isReusable: true })
 
-    // The lock may have become free since the attempt, and then it is not among those that are shared.
     const { sharers, pid } = getSelectedRow<RefusalRow>(reply)
-    return { id, sharedIds: sharers?.includes(id) ? sharers : null, isPooled: pid !== this.#client.processID }
+    return { sharedIds: sharers, isPooled: pid !== this.#client.processID }
   }
 
   /**
@@ -319,10 +320,22 @@ function buildKeepAliveSql(idleTimeoutMs: number): string {
  *
  * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
  * could each get some of them, and both fail.
+ *
+ * A writer that can wait learns in the same statement whether readers have refused it. One round trip later they may be
+ * gone, and the call could no longer tell that it is entitled to wait for them.
  */
-function buildAttemptSql({ ids, shared }: AdvisoryLocks, idleTimeoutMs: number, wait: BlockingWait | null): string {
+function buildAttemptSql(
+  { ids, shared }: AdvisoryLocks,
+  idleTimeoutMs: number,
+  wait: BlockingWait | null,
+  canWait: boolean,
+): string {
   const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
-  const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN '${id}'`)
+  const describeRefusal = (id: string) =>
+    canWait && !shared
+      ? `CASE WHEN pg_try_advisory_xact_lock_shared('${id}'::bigint) THEN '${id} shared' ELSE '${id}' END`
+      : `'${id}'`
+  const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN ${describeRefusal(id)}`)
 
   return `
       BEGIN ISOLATION LEVEL READ COMMITTED;
@@ -331,21 +344,21 @@ function buildAttemptSql({ ids, shared }: AdvisoryLocks, idleTimeoutMs: number, 
       SELECT CASE WHEN pg_is_in_recovery() THEN '${REPLICA}' ${tries.join(' ')} END AS refused`
 }
 
-function buildRefusalSql(refusedId: string, idsToExamine: readonly string[] | null): string {
-  const sharers = idsToExamine === null ? 'NULL' : buildSharersSql(refusedId, idsToExamine)
+function buildRefusalSql(idsToExamine: readonly string[] | null): string {
+  const sharers = idsToExamine === null ? 'NULL' : buildSharersSql(idsToExamine)
   return `SELECT ${sharers} AS sharers, pg_backend_pid() AS pid; COMMIT`
 }
 
 /**
- * Builds the expression that lists the locks with shared holders, if the refused lock is one. A lock has such holders if
- * it is only available in shared mode.
+ * Builds the expression that lists the locks with shared holders. A lock has such holders if it is only available in
+ * shared mode.
  */
-function buildSharersSql(refusedId: string, ids: readonly string[]): string {
+function buildSharersSql(ids: readonly string[]): string {
   return `
-        CASE WHEN pg_try_advisory_xact_lock_shared('${refusedId}'::bigint) THEN ARRAY(
+        ARRAY(
           SELECT k::text FROM unnest('{${ids}}'::bigint[]) AS k
           WHERE CASE WHEN pg_try_advisory_xact_lock(k) THEN false ELSE pg_try_advisory_xact_lock_shared(k) END
-        ) END`
+        )`
 }
 
 /**

@@ -264,3 +264,15 @@ for (const shared of [false, true]) {
     assert.ok(closedCount <= 2 * (seconds + 1), `${closedCount} in ${seconds} s`)
   })
 }
+
+test('a writer with no retries left gets a Postgres lock from a reader that releases just after the refusal', async (t) => {
+  const { provider, pool, rival } = setUp(t)
+  const held = await rival.acquire(uniqueKey(), TTL, { shared: true })
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client)
+    t.mock.method(client, 'query', (sql) => query(sql).finally(() => held.release()))
+  })
+
+  const lock = await provider.acquire(held.key, TTL, { ...PATIENTLY, retryCount: 0 })
+  assert.equal(await lock.release(), 'released')
+})
