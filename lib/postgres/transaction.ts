@@ -263,7 +263,12 @@ export class Transaction {
       await this.#lastQuery
       this.#scheduleKeepAlive()
     }
-    this.#cancelKeepAlive = sharedTimers.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
+
+    // Unlike a shared timer, a promise keeps the holder's async context, in which its listeners learn of a loss.
+    const due = new Promise<void>((resolve) => {
+      this.#cancelKeepAlive = sharedTimers.after(TIMING.postgresKeepAlive, resolve, { unref: true })
+    })
+    due.then(sendKeepAlive)
   }
 
   #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {

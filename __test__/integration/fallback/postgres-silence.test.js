@@ -4,6 +4,7 @@
 // until the holder releases it, or for one TTL.
 
 const assert = require('node:assert/strict')
+const { AsyncLocalStorage } = require('node:async_hooks')
 const { test } = require('node:test')
 const { openProvider, startPostgresProxy, usePostgres } = require('./postgres')
 const { overrideTiming, uniqueKey } = require('../../helpers/quorlock')
@@ -71,6 +72,19 @@ for (const [pool, options] of Object.entries({
     await waitUntilFree()
   })
 }
+
+test('a silent connection aborts the signal in the async context of the call that took the lock', async (t) => {
+  overrideTiming(t, { postgresKeepAlive: 10 })
+  const { provider, key, replies } = await setUp(t)
+  const request = new AsyncLocalStorage()
+  const lock = await request.run('holder', () => provider.acquire(key, 60_000, PATIENTLY))
+
+  const { promise: context, resolve } = Promise.withResolvers()
+  lock.signal.addEventListener('abort', () => resolve(request.getStore()))
+  replies.hold()
+
+  assert.equal(await context, 'holder')
+})
 
 test('extend() rejects on a silent connection, which keeps the key until a release() that does not hang', async (t) => {
   const { provider, key, replies, assertTaken, waitUntilFree, countBusyConnections } = await setUp(t)
