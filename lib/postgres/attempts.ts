@@ -6,7 +6,8 @@
 // first in line is always about to be aborted. If each began anew, none would last long enough to get the lock.
 
 import { now, timeoutError } from '../runtime/clock'
-import type { AdvisoryLocks, Transaction } from './transaction'
+import type { AdvisoryLocks } from './sql'
+import type { Transaction } from './transaction'
 
 /** A call has only waited for a fault if Postgres was silent for this share of its wait. */
 const SILENT_SHARE = 0.9

@@ -34,7 +34,8 @@ import type * as api from '../types'
 import { type AttemptsById, CallAttempts } from './attempts'
 import { Connections } from './connections'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
-import { type AdvisoryLocks, type Refusal, Transaction } from './transaction'
+import type { AdvisoryLocks } from './sql'
+import { type Refusal, Transaction } from './transaction'
 import { WaitPlan } from './waits'
 
 export interface PostgresSettings extends Settings {

@@ -1,5 +1,5 @@
-// The SQL side of a lock in Postgres: a transaction that holds advisory locks on one connection of the user's pool.
-// source.ts begins it, and lease.ts ends it.
+// The server's side of a lock in Postgres: a transaction that holds advisory locks on one connection of the user's pool.
+// source.ts begins it, lease.ts ends it, and sql.ts builds its statements.
 
 import type { Duplex } from 'node:stream'
 import type { DatabaseError, PoolClient, QueryConfig, QueryResult } from 'pg'
@@ -10,23 +10,16 @@ import { loadNative } from '../runtime/load-native'
 import { sharedTimers } from '../runtime/shared-timers'
 import type { VoteCode } from '../types'
 import type { Connections, Patience, WaitPermit } from './connections'
-
-/** The advisory locks that one call needs. */
-export interface AdvisoryLocks {
-  /** One signed 64-bit integer for each key, in decimal. */
-  readonly ids: readonly string[]
-  readonly shared: boolean
-  /** For how long the holder may rely on them after each sign of life. */
-  readonly ttl: number
-}
-
-/** Makes an attempt wait inside Postgres for some of its locks. */
-export interface BlockingWait {
-  readonly ids: readonly string[]
-  readonly timeoutMs: number
-  /** A writer that polled for readers might starve, so its wait does not depend on a spare connection. */
-  readonly isForReaders: boolean
-}
+import {
+  type AdvisoryLocks,
+  type AttemptRow,
+  type BlockingWait,
+  buildAttemptSql,
+  buildKeepAliveSql,
+  buildRefusalSql,
+  REPLICA,
+  type RefusalRow,
+} from './sql'
 
 /** Why an attempt has not got its locks. */
 export interface Refusal {
@@ -38,19 +31,6 @@ export interface Refusal {
   readonly isPooled: boolean
   /** Whether the attempt could not wait as it was meant to, so that the call has to back off. */
   readonly hasYielded: boolean
-}
-
-/** The one row that `buildAttemptSql` returns. */
-interface AttemptRow {
-  /** The id of the first lock that was unavailable, followed by " shared" if readers have it. Or {@link REPLICA}. */
-  refused: string | null
-}
-
-/** The one row that `buildRefusalSql` returns. */
-interface RefusalRow {
-  /** The ids of the locks that have shared holders, if the refused lock was one of them. */
-  sharers: string[] | null
-  pid: number
 }
 
 /** The typings of pg lack the process id that the server has announced. A pooler announces one that it has made up. */
@@ -67,9 +47,6 @@ const MIN_IDLE_TIMEOUT_MS = 60_000
 
 /** The SQLSTATEs with which a `lock_timeout` can end a statement, if it strikes just as the lock is granted. */
 const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
-
-/** What an attempt reports in place of an id if its server is a replica. */
-const REPLICA = 'replica'
 
 function noop(): void {}
 
@@ -315,92 +292,9 @@ export class Transaction {
   }
 }
 
-/** Builds the statement that makes Postgres end an idle transaction. Sending it again restarts that time. */
-function buildKeepAliveSql(idleTimeoutMs: number): string {
-  return `SET LOCAL idle_in_transaction_session_timeout = ${idleTimeoutMs}`
-}
-
-/**
- * Builds the statements that begin the transaction and try the locks.
- *
- * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
- * could each get some of them, and both fail.
- *
- * A writer that can wait learns in the same statement whether readers have refused it. One round trip later they may be
- * gone, and the call could no longer tell that it is entitled to wait for them.
- */
-function buildAttemptSql(
-  { ids, shared }: AdvisoryLocks,
-  idleTimeoutMs: number,
-  wait: BlockingWait | null,
-  canWait: boolean,
-): string {
-  const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
-  const describeRefusal = (id: string) =>
-    canWait && !shared
-      ? `CASE WHEN pg_try_advisory_xact_lock_shared('${id}'::bigint) THEN '${id} shared' ELSE '${id}' END`
-      : `'${id}'`
-  const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN ${describeRefusal(id)}`)
-
-  return `
-      BEGIN ISOLATION LEVEL READ COMMITTED;
-      ${buildKeepAliveSql(idleTimeoutMs)};
-      ${wait === null ? '' : buildWaitSql(wait, shared)}
-      SELECT CASE WHEN pg_is_in_recovery() THEN '${REPLICA}' ${tries.join(' ')} END AS refused`
-}
-
-function buildRefusalSql(idsToExamine: readonly string[] | null): string {
-  const sharers = idsToExamine === null ? 'NULL' : buildSharersSql(idsToExamine)
-  return `SELECT ${sharers} AS sharers, pg_backend_pid() AS pid; COMMIT`
-}
-
-/**
- * Builds the expression that lists the locks with shared holders. A lock has such holders if it is only available in
- * shared mode.
- */
-function buildSharersSql(ids: readonly string[]): string {
-  return `
-        ARRAY(
-          SELECT k::text FROM unnest('{${ids}}'::bigint[]) AS k
-          WHERE CASE WHEN pg_try_advisory_xact_lock(k) THEN false ELSE pg_try_advisory_xact_lock_shared(k) END
-        )`
-}
-
-/**
- * Builds the statements that wait for locks. Every process takes them in the same order, to avoid deadlocks.
- *
- * Both timeouts replace those of the pool or the role. `lock_timeout` starts anew for each lock, so it is set to the
- * time that is left. Its error is caught, which frees the locks taken so far, and keeps it out of the server's log.
- *
- * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that it holds up
- * nobody. The setting is not available before version 14 or on Windows, so its errors are ignored.
- */
-function buildWaitSql({ ids, timeoutMs }: BlockingWait, shared: boolean): string {
-  const elapsedMs = '(1000 * extract(epoch FROM clock_timestamp() - statement_timestamp()))::int'
-
-  return `
-  DO $$ BEGIN
-    PERFORM set_config('client_connection_check_interval', '200', true);
-  EXCEPTION WHEN OTHERS THEN
-  END $$;
-  SET LOCAL statement_timeout = 0;
-  DO $$ DECLARE k bigint; BEGIN
-    FOREACH k IN ARRAY '{${ids.toSorted(compareIds)}}'::bigint[] LOOP
-      PERFORM set_config('lock_timeout', greatest(1, ${timeoutMs} - greatest(0, ${elapsedMs}))::text, true);
-      PERFORM ${shared ? 'pg_advisory_xact_lock_shared' : 'pg_advisory_xact_lock'}(k);
-    END LOOP;
-  EXCEPTION WHEN lock_not_available THEN
-  END $$;
-  SET LOCAL statement_timeout TO DEFAULT;`
-}
-
 /** Returns the row of the one SELECT among several statements. */
 function getSelectedRow<Row>(reply: Reply): Row {
   return (reply as QueryResult[]).find(({ rows }) => rows.length > 0)?.rows[0]
-}
-
-function compareIds(one: string, other: string): number {
-  return Number(BigInt(one) - BigInt(other))
 }
 
 function voteError(code: VoteCode, message: string): Error {

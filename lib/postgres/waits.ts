@@ -5,7 +5,8 @@
 // nobody else in the meantime.
 
 import { now } from '../runtime/clock'
-import type { BlockingWait, Refusal } from './transaction'
+import type { BlockingWait } from './sql'
+import type { Refusal } from './transaction'
 
 /**
  * A statement that waits for a lock ends after this time, and the next one follows at once. Without the limit there
