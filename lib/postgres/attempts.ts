@@ -1,30 +1,16 @@
 // Only the call that has the local lock on a key asks Postgres for it (source.ts). If that call is failing, those
 // behind it must not report that the key is busy, since nobody may hold it. So this file remembers how the attempts for
 // each key are going, for as long as some call is waiting for that key or holds it.
-//
-// It also lets the next call inherit the attempt of one that was aborted. In a backlog of calls with a timeout, the
-// first in line is always about to be aborted. If each began anew, none would last long enough to get the lock.
 
 import { now, timeoutError } from '../runtime/clock'
+import { type Line, PlaceInLine } from './inheritance'
 import type { AdvisoryLocks } from './sql'
-import type { Transaction } from './transaction'
 
 /** A call has only waited for a fault if Postgres was silent for this share of its wait. */
 const SILENT_SHARE = 0.9
 
-/** The attempt of an aborted call, which goes on for as long as the next call in line can use it. */
-interface Orphan {
-  readonly parent: CallAttempts
-  /** Null while the attempt is still running. */
-  readonly granted: Transaction | null
-  discard(): void
-}
-
-interface KeyAttempts {
-  /** The calls that wait for the key or hold it, in the order of their arrival. */
-  readonly calls: Set<CallAttempts>
-  orphan: Orphan | null
-  /** How many of these calls hold the key. */
+interface KeyAttempts extends Line {
+  /** How many calls hold the key. */
   holderCount: number
   /** Why the latest attempt has failed. Null if Postgres has answered it, whether or not with the lock. */
   failure: Error | null
@@ -36,8 +22,9 @@ export type AttemptsById = Map<string, KeyAttempts>
 
 /** What one call knows and reports about the attempts for its keys. */
 export class CallAttempts {
+  readonly place: PlaceInLine
+
   readonly #attemptsById: AttemptsById
-  readonly #locks: AdvisoryLocks
   readonly #own: Map<string, KeyAttempts>
   readonly #startedAt = now()
   #isHolder = false
@@ -48,7 +35,6 @@ export class CallAttempts {
    */
   constructor(attemptsById: AttemptsById, locks: AdvisoryLocks) {
     this.#attemptsById = attemptsById
-    this.#locks = locks
     this.#own = new Map(
       locks.ids.map((id) => [
         id,
@@ -62,7 +48,7 @@ export class CallAttempts {
       ]),
     )
 
-    for (const attempts of this.#own.values()) attempts.calls.add(this)
+    this.place = new PlaceInLine(this.#own, locks)
   }
 
   onGranted(): void {
@@ -74,65 +60,12 @@ export class CallAttempts {
   end(): void {
     if (this.#isHolder) this.onAttemptEnded(null)
 
+    this.place.end()
+
     for (const [id, attempts] of this.#own) {
       attempts.holderCount -= Number(this.#isHolder)
-      attempts.calls.delete(this)
       if (attempts.calls.size === 0) this.#attemptsById.delete(id)
     }
-
-    for (const { orphan } of this.#own.values()) {
-      if (orphan === null || orphan.parent.#hasHeir) continue
-
-      orphan.parent.#setOrphan(null)
-      orphan.discard()
-    }
-  }
-
-  /** The call was aborted during an attempt. Calls `interrupt` as soon as no other call could inherit that. */
-  leaveAttempt(interrupt: () => void): void {
-    if (this.#hasHeir) this.#setOrphan({ parent: this, granted: null, discard: interrupt })
-    else interrupt()
-  }
-
-  /** The call was aborted, but has got its locks. Leaves them to the next call, or else releases them. */
-  async leaveGrant(granted: Transaction): Promise<void> {
-    const discard = () => granted.end().catch(() => {})
-
-    if (this.#hasHeir) this.#setOrphan({ parent: this, granted, discard })
-    else await discard()
-  }
-
-  /** Returns the locks that an aborted call has left to this one, which must have its local lock by now. */
-  inherit(): Transaction | null {
-    const [attempts] = this.#own.values()
-    const orphan = attempts?.orphan
-    if (!orphan?.granted || !this.#wantsSameAs(orphan.parent)) return null
-
-    this.#setOrphan(null)
-    if (!orphan.granted.hasEnded && !orphan.granted.isSilent) return orphan.granted
-
-    orphan.discard()
-    return null
-  }
-
-  /** Whether the next call for each key wants the same locks. Shared calls do not wait for each other. */
-  get #hasHeir(): boolean {
-    if (this.#locks.shared) return false
-
-    return this.#own.values().every(({ calls }) => {
-      const next = calls.values().find((call) => call !== this)
-      return next !== undefined && this.#wantsSameAs(next)
-    })
-  }
-
-  #wantsSameAs(other: CallAttempts): boolean {
-    const { ids, shared, ttl } = other.#locks
-    const hasSameIds = other.#own.size === this.#own.size && ids.every((id) => this.#own.has(id))
-    return hasSameIds && shared === this.#locks.shared && ttl === this.#locks.ttl
-  }
-
-  #setOrphan(orphan: Orphan | null): void {
-    for (const attempts of this.#own.values()) attempts.orphan = orphan
   }
 
   onAttemptBegun(): void {

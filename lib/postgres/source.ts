@@ -118,7 +118,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     try {
       granted = await this.#askPostgres(request, deadline, progress, callAttempts)
       if (signal.aborted) {
-        await callAttempts.leaveGrant(granted.transaction)
+        await callAttempts.place.leaveGrant(granted.transaction)
         granted = null
         throw signal.reason
       }
@@ -210,7 +210,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const { signal } = progress
     const { key, retry } = request
 
-    const inherited = callAttempts.inherit()
+    const inherited = callAttempts.place.inherit()
     if (inherited !== null) return { transaction: inherited, attempts: 1 }
 
     let backoffMs = retry.retryDelay
@@ -276,7 +276,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
     // The connection may have taken up some of the time.
     const wait = plan.getWait()
-    if (wait !== null) signal.onabort = () => callAttempts.leaveAttempt(() => transaction.interruptWait())
+    if (wait !== null) signal.onabort = () => callAttempts.place.leaveAttempt(() => transaction.interruptWait())
 
     try {
       return (await transaction.begin(advisoryLocks, wait, now() < deadline)) ?? transaction
