@@ -69,8 +69,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
 
   /**
    * Acquires the lock, runs `fn`, releases the lock, and resolves with the result of `fn`. While `fn` runs, the lock is
-   * renewed automatically, even while the event loop is blocked for up to a minute. If the release fails, you still get
-   * the result, up to `nodeTimeout` later.
+   * renewed automatically, without a time limit unless you set `maxHold`, and even while the event loop is blocked for
+   * up to a minute. If the release fails, you still get the result, up to `nodeTimeout` later.
    *
    * **Begin and commit your transaction inside `fn`,** or the lock ends before the commit and the next holder reads the
    * old data. Also read inside `fn`, and from your primary database, because data from replicas, caches and DataLoaders
@@ -98,7 +98,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * @param fn The work to do under the lock. It runs in the caller's async context.
    * @param options How to wait for the lock, and how to hold it.
    * @throws {LockContendedError} If others held the lock until the wait ended. `fn` has not been called.
-   * @throws {QuorumUnavailableError} If too few nodes could vote in time. `fn` has not been called.
+   * @throws {QuorumUnavailableError} If too few nodes could vote in time, or if the votes stayed split. `fn` has not
+   * been called.
    * @throws {LockLostError} With `throwIfLost: true`, if the lock was lost before its release. With a `ticket`, also
    * if that has been used, has expired or was lost, in which case `fn` has not been called.
    * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
@@ -122,8 +123,9 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * read its data before that change.
    *
    * The work is only skipped if this process holds the lock or a quorum of the nodes names its holder, since otherwise
-   * nobody might be doing it. After a split vote or during an outage, the call keeps trying for the instance's `wait`
-   * (6,550 ms if that is unset or infinite), and for at least a second.
+   * nobody might be doing it. After a split vote or during an outage of Redis, however long that has lasted, a call
+   * without a `wait` or `retryCount` of its own keeps trying for the instance's `wait` (6,550 ms if that is unset or
+   * infinite), and for at least a second.
    *
    * A call that arrives after the release finds the lock free and repeats the work. To prevent that, add
    * `holdForTtl: true`.
@@ -177,7 +179,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * a warning (`QUORLOCK_TTL`), because it may have been meant in seconds.
    * @param options How to wait for the lock, and how to hold it.
    * @throws {LockContendedError} If others held the lock until the wait ended.
-   * @throws {QuorumUnavailableError} If too few nodes could vote in time.
+   * @throws {QuorumUnavailableError} If too few nodes could vote in time, or if the votes stayed split.
    * @throws {LockLostError} If the call's `ticket` has been used, has expired or was lost.
    * @throws {RedlockClosedError} If `close()` was called before the lock was acquired.
    * @throws `options.signal.reason`, as soon as the signal aborts the wait.
@@ -191,7 +193,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
    * holder, unless this call has a `wait` or `retryCount` of its own.
    *
    * After a split vote, it keeps trying until it has the lock or knows of a holder, for as long as `tryWithLock` would.
-   * In an outage, it rejects after one attempt.
+   * In an outage, a call that does not wait rejects after one attempt, which can take a second if the nodes are silent.
    *
    * @example
    * ```ts
@@ -455,8 +457,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   /**
    * Shuts the instance down gracefully. New and waiting calls are rejected at once with a {@link RedlockClosedError},
    * while current holders, including running `withLock` callbacks, get up to `timeout` to finish. Locks that are still
-   * held after that are left to expire, and their signals abort. Only locks in memory or in Postgres are freed instead.
-   * Calling `close()` again returns the same promise.
+   * held after that are left to expire, and their signals abort. Only locks in memory are freed instead. Calling
+   * `close()` again returns the same promise.
    *
    * It then waits for the nodes to confirm the releases. Even if they hang, it ends after `timeout` or four seconds,
    * whichever is longer, plus half a second.

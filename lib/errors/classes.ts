@@ -124,8 +124,9 @@ export class LockContendedError extends LockError {
 }
 
 /**
- * Too few nodes could vote in time to form a quorum. If `votes` says that something is wrong with them, alert whoever
- * operates them. If it does not, this process may have been paused or overloaded for the whole `wait`.
+ * No quorum granted the lock or named its holder. Usually, too few nodes could vote in time. If `votes` says that
+ * something is wrong with them, alert whoever operates them. If it does not, the votes may have stayed split between
+ * several callers, or this process may have been paused or overloaded for the whole `wait`.
  */
 export class QuorumUnavailableError extends LockError {
   /** @internal */

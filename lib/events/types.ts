@@ -82,7 +82,7 @@ export interface AcquireMessage {
    * - `contended`: others held the lock until the wait ended.
    * - `skipped`: others held the lock, and the call was a `tryAcquire` or `tryWithLock`.
    * - `foreign`: the key holds something other than a lock, see {@link LockContendedError.foreign}.
-   * - `unavailable`: too few nodes could vote.
+   * - `unavailable`: it failed with a {@link QuorumUnavailableError}, as in an outage or after a split vote.
    * - `lost`: its {@link AcquireOptions.ticket} has been used, has expired or was lost.
    * - `aborted`: its signal aborted the wait.
    * - `closed`: the instance was closed.

@@ -40,7 +40,7 @@ export interface ModuleOptions {
    *   `RedlockClosedError`. A free key is granted for as long as Nest serves requests.
    * - How long the shutdown waits for a running job of `@DistributedCron`, before the application's own hooks.
    * - How long the remaining holders may go on after the last request. Their signals then abort, and their locks in
-   *   Redis are left to expire.
+   *   Redis or Postgres are left to expire.
    * - How long the hooks of `@LeaderElection` may go on after the end of a term, at shutdown or at any other time.
    *
    * @default 4000

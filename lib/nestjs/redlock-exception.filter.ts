@@ -46,8 +46,9 @@ const DEFAULT_RETRY_AFTER_MS = 1000
  * lock errors first, unless you register this one as in the example.
  *
  * - **HTTP,** on Express and Fastify: the status is 409 if others held the lock until the wait ended, and 503 if no
- *   quorum could vote or the application is shutting down. The body has `statusCode`, `error`, `message` and `code`.
- *   The header `Retry-After` says when enough nodes will vote again if that is known, and one second otherwise.
+ *   quorum could vote, the votes stayed split, or the application is shutting down. The body has `statusCode`, `error`,
+ *   `message` and `code`. The header `Retry-After` says when enough nodes will vote again if that is known, and one
+ *   second otherwise.
  * - **gRPC** clients receive the status `ABORTED` in place of 409, and `UNAVAILABLE` in place of 503.
  * - **Other microservices and WebSockets** receive `{ status: 'error', message, code }`, which gateways send as the
  *   event `exception`.

@@ -49,6 +49,8 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * No call takes `limit` or `ticket`, and of the events, only `lost` is emitted.
  *
  * A `QuorumUnavailableError` means here that Postgres or the pool did not respond, or that the server is a replica.
+ * Unlike with Redis, `tryWithLock` does not wait for an outage to end by default, while `acquire` and `withLock` use
+ * their whole `wait` however long it has lasted.
  *
  * @example
  * ```ts

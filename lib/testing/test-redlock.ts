@@ -154,7 +154,8 @@ export class TestRedlock<out Fencing extends boolean = boolean> extends Redlock<
 
   /**
    * Takes the first `count` nodes down, and brings all others up. A node that is down keeps its keys until they expire.
-   * While too few nodes are up, renewals fail, and calls reject with a `QuorumUnavailableError` when their wait ends.
+   * While too few nodes are up, renewals fail, and calls reject with a `QuorumUnavailableError` when their wait ends,
+   * or at once if the outage has already lasted that long.
    *
    * @example
    * ```ts

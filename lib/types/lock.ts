@@ -84,7 +84,7 @@ export interface Lock extends AsyncDisposable {
 
   /**
    * Releases the lock. It never rejects, so it is safe in a `finally` block, and it resolves within `nodeTimeout`.
-   * Calling it again returns the same promise. Once `close()` has left the lock to expire, this frees nothing.
+   * Calling it again returns the same promise. Once `close()` has left a lock in Redis to expire, this frees nothing.
    *
    * @example
    * ```ts

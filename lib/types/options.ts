@@ -104,7 +104,8 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
 
   /**
    * How long a lock is renewed automatically, in milliseconds, from 10 to 2^31 - 1, or `Infinity`. Each call can
-   * override it. See {@link AcquireOptions.maxHold} for the details.
+   * override it, and it does not apply to leaders or scheduled jobs. See {@link AcquireOptions.maxHold} for the
+   * details.
    *
    * @default Infinity
    */
@@ -208,7 +209,10 @@ export type LockKey = string | readonly string[]
 export interface AcquireOptions {
   /**
    * How long to wait for the lock, in milliseconds, from 0 to 2^31 - 1, or `Infinity`. It replaces both the `wait` and
-   * the `retryCount` of the instance. Once an outage has lasted this long, new calls fail at once.
+   * the `retryCount` of the instance.
+   *
+   * Once an outage of Redis has lasted for as long as a new call would wait in it, that call fails after one attempt.
+   * Only a {@link Redlock.tryWithLock} without a `wait` or `retryCount` of its own still keeps trying.
    *
    * For a request, choose it so that the wait and your work together end before the client or the load balancer gives
    * up, or a busy key may not recover from a burst. See docs/guide/waiting.md#stay-below-the-clients-timeout.
@@ -230,8 +234,10 @@ export interface AcquireOptions {
    * a call that is in a node's queue keeps waiting until its timeout.
    *
    * Without `wait`, this also sets the timeout, to the sum of that many retry delays. For example, 10 delays that start
-   * at 50 ms add up to 6,550 ms. With `0`, the call makes a single attempt, so it can be refused after a split vote
-   * although nobody holds the lock. Only `tryWithLock` still tries again.
+   * at 50 ms add up to 6,550 ms.
+   *
+   * With `0`, `acquire`, `tryAcquire` and `withLock` make a single attempt, so they can be refused after a split vote
+   * although nobody holds the lock. `tryWithLock` still tries for about a second to settle a split vote.
    *
    * @default the instance's `retryCount`, which is unlimited
    */
@@ -239,8 +245,8 @@ export interface AcquireOptions {
 
   /**
    * The delay before the first retry, in milliseconds, from 1 to 2^31 - 1. It doubles with each further retry, up to
-   * one second, and random jitter shortens each delay by up to half. The call makes one last attempt when its wait
-   * ends.
+   * one second, unless it is longer to begin with. Random jitter shortens each delay by up to half. The call makes one
+   * last attempt when its wait ends.
    *
    * @default the instance's `retryDelay`, which is 50
    */
@@ -264,10 +270,11 @@ export interface AcquireOptions {
 
   /**
    * How long the lock is renewed automatically, in milliseconds, from 10 to 2^31 - 1, or `Infinity`. The last renewal
-   * runs out at that point and the lock is lost, although the initial TTL or a call of `extend()` may last longer. That
-   * does not stop your work, so a second holder may start beside it.
+   * runs out at that point, and the lock is lost then, unless its initial TTL or a call of `extend()` lasts longer. The
+   * loss does not stop your work, so a second holder may start beside it.
    *
-   * If neither the call nor the instance sets it, a lock that is five minutes old causes the warning `QUORLOCK_LONG_HOLD`.
+   * If neither the call nor the instance sets it, a lock that has been renewed for five minutes causes the warning
+   * `QUORLOCK_LONG_HOLD`.
    *
    * @default the instance's `maxHold`, which is `Infinity`
    */
@@ -313,8 +320,9 @@ export interface AcquireOptions {
    * ordinary lock, with a new id and a larger fencing token. A ticket works once: if it has been used, has expired or
    * was lost, the call rejects with a {@link LockLostError} whose `reason` is `'ticket'`.
    *
-   * The call makes one attempt and never waits for a holder, so `wait` only limits how long it waits until enough nodes
-   * can vote. After a {@link QuorumUnavailableError}, the ticket may still be good. The call never uses a fallback.
+   * The call never waits for a holder, so `wait` only limits how long it retries while too few nodes can vote or their
+   * votes are split. After a {@link QuorumUnavailableError}, the ticket may still be good. The call never uses a
+   * fallback.
    *
    * Only `withLock` and `acquire` take a ticket, and only for the same key and `keyPrefix`. It cannot be combined with
    * an array of keys, `shared`, `limit` or `holdForTtl`. With `undefined`, the call locks as usual, whereas `null` and

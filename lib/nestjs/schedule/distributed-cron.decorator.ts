@@ -41,8 +41,8 @@ export interface JobOptions {
   ttl?: number | undefined
 
   /**
-   * For how long the lock of a running job is renewed, in milliseconds. After that, the next tick may run at the same
-   * time. The module's `maxHold` does not apply to jobs.
+   * For how long the lock of a running job is renewed, in milliseconds. Once the lock has expired, the next tick may
+   * run at the same time. The module's `maxHold` does not apply to jobs.
    *
    * @default Infinity
    */
