@@ -1,4 +1,4 @@
-// The sample of docs/guide/locks.md, which gateway.test.ts runs.
+// The sample of docs/recipes/websockets.md, which gateway.test.ts runs.
 
 import { Logger } from '@nestjs/common'
 import { SubscribeMessage, WebSocketGateway, WsException } from '@nestjs/websockets'

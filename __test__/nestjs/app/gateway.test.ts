@@ -1,5 +1,5 @@
-// The gateway of docs/guide/locks.md, which holds a device's lock for as long as its socket is connected. The sockets are
-// real. The locks are in virtual time, except in the last test.
+// The gateway of docs/recipes/websockets.md, which holds a device's lock for as long as its socket is connected. The
+// sockets are real. The locks are in virtual time, except in the last test.
 
 import { strict as assert } from 'node:assert'
 import { type TestContext, test } from 'node:test'
