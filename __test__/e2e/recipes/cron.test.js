@@ -1,6 +1,6 @@
 'use strict'
 
-// With the run coordinator for node-cron in docs/guide/scheduled-jobs.md, only one of three processes runs each tick.
+// With the run coordinator for node-cron in docs/recipes/node-cron.md, only one of three processes runs each tick.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
@@ -16,7 +16,7 @@ const cluster = useCluster(3)
 /** Starts processes that run the sample every second, after `edit` has changed its code. */
 function startSample(t, count, edit = (code) => code) {
   const { folder } = makeWorkspace()
-  const { code } = readSamples(['docs/guide/scheduled-jobs.md']).find(({ name }) => name === 'report.mjs')
+  const { code } = readSamples(['docs/recipes/node-cron.md']).find(({ name }) => name === 'report.mjs')
   const file = path.join(folder, 'cron.js')
   const nodes = cluster.urls.map((url) => new URL(url).host)
   fs.writeFileSync(file, edit(withNodes(withPatientTimeouts(code).replace('0 3 * * *', '* * * * * *'), nodes)))

@@ -1,7 +1,7 @@
 'use strict'
 
-// A process freezes within its transaction, and the next one gets the lock. With the database lock of
-// docs/guide/fencing-tokens.md, the transactions run one after the other, and no update is lost.
+// A process freezes within its transaction, and the next one gets the lock. With the documented database lock, the
+// transactions run one after the other, and no update is lost.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
@@ -19,11 +19,11 @@ const { waitFor } = require('../../../testbed/wait')
 
 const ROUNDS = Number(process.env.QUORLOCK_FROZEN_ROUNDS ?? 20)
 
-const page = fs.readFileSync(path.join(__dirname, '../../../docs/guide/fencing-tokens.md'), 'utf8')
+const readPage = (file) => fs.readFileSync(path.join(__dirname, '../../..', file), 'utf8')
 
-for (const [name, start, words] of [
-  ['Postgres', startPostgres, /^SELECT pg_advisory_xact_lock.+?(?=;)/m],
-  ['MariaDB', startMariadb, /^INSERT INTO locks .+?(?=;)/m],
+for (const [name, start, page, words] of [
+  ['Postgres', startPostgres, readPage('docs/guide/fencing-tokens.md'), /^SELECT pg_advisory_xact_lock.+?(?=;)/m],
+  ['MariaDB', startMariadb, readPage('docs/recipes/mysql.md'), /^INSERT INTO locks .+?(?=;)/m],
 ]) {
   describe(`a lock holder freezes inside a ${name} transaction`, () => {
     const suite = createSuiteScope()

@@ -19,7 +19,8 @@ const { Client, startPostgres } = require('../../integration/fallback/postgres')
 const { RedisServer } = require('../../../testbed/redis-server')
 const { waitFor } = require('../../../testbed/wait')
 
-const TRANSACTIONS_PAGE = 'docs/guide/transactions.md'
+const GUIDE = 'docs/guide/transactions.md'
+const TRANSACTION_PAGES = [GUIDE, 'docs/recipes/typeorm.md', 'docs/recipes/knex.md']
 const DEADLINE_MS = 60_000
 
 /** With the default wait, a slow machine could end a waiting call before the stall is over. */
@@ -34,7 +35,7 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
 
   before(async () => {
     const services = ['shop.service.ts', 'checkout.service.ts', 'cart.service.ts', 'product.service.ts', 'product.ts']
-    built = buildService(services, [TRANSACTIONS_PAGE, 'docs/guide/read-write-locks.md'])
+    built = buildService(services, [...TRANSACTION_PAGES, 'docs/guide/read-write-locks.md'])
     requireInProject = createRequire(path.join(built, 'main.js'))
 
     const postgres = await startPostgres()
@@ -43,7 +44,7 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
     Object.assign(process.env, { PGHOST: host, PGUSER: user, PGDATABASE: database })
 
     db = await openDataSource()
-    const [, schema] = /^```sql\n(.*?)^```$/ms.exec(fs.readFileSync(path.join(root, TRANSACTIONS_PAGE), 'utf8'))
+    const [, schema] = /^```sql\n(.*?)^```$/ms.exec(fs.readFileSync(path.join(root, GUIDE), 'utf8'))
     await db.query(schema)
     await db.query('CREATE TABLE variants (id text PRIMARY KEY, stock int NOT NULL, product text)')
 
@@ -96,7 +97,7 @@ describe('while Redis stalls until a lock has expired', SIDE_BY_SIDE, () => {
   /** Loads a JavaScript sample without its own purchases, and with its `redlock` and these `names` as further exports. */
   async function startScript(t, name, names = []) {
     const redis = await startRedis()
-    const { code } = readSamples([TRANSACTIONS_PAGE]).find((sample) => sample.name === name)
+    const { code } = readSamples(TRANSACTION_PAGES).find((sample) => sample.name === name)
     const [withoutPurchases] = code.split('const results =')
     const patient = withoutPurchases.replace('new Redlock({', `$& ...${JSON.stringify(OPTIONS)},`)
     const definitions = withNodes(patient, [new URL(redis.url).host])

@@ -1,6 +1,6 @@
 'use strict'
 
-// With the statements of docs/guide/fencing-tokens.md, each store refuses the reads and writes of an earlier holder.
+// With the documented statements for fencing tokens, each store refuses the reads and writes of an earlier holder.
 
 const assert = require('node:assert/strict')
 const fs = require('node:fs')
@@ -20,12 +20,15 @@ const mysql = loadTool('mysql2/promise')
 const { QueryTypes } = loadTool('sequelize')
 
 const root = path.join(__dirname, '../../..')
-const page = fs.readFileSync(path.join(root, 'docs/guide/fencing-tokens.md'), 'utf8')
+const GUIDE = 'docs/guide/fencing-tokens.md'
+const MYSQL_RECIPE = 'docs/recipes/mysql.md'
+
+const readPage = (page) => fs.readFileSync(path.join(root, page), 'utf8')
 
 /** Returns `statement`, which must be on the page, although it may be wrapped differently there. */
-function fromPage(statement) {
+function fromPage(page, statement) {
   const unwrap = (text) => text.replaceAll(/\s+/g, ' ')
-  assert.ok(unwrap(page).includes(unwrap(statement)), `docs/guide/fencing-tokens.md does not have: ${statement}`)
+  assert.ok(unwrap(readPage(page)).includes(unwrap(statement)), `${page} does not have: ${statement}`)
   return statement
 }
 
@@ -33,8 +36,8 @@ const TABLE = 'CREATE TABLE products (id int PRIMARY KEY, stock int NOT NULL, fe
 
 /** Sells one item as the page advises for a degraded lock. `adapt` translates a statement, and the values stay the same. */
 async function sellDegraded({ select, change }, id, adapt = (statement) => statement) {
-  const [, read, write] = page.match(/^## Write without a token[\s\S]*?```sql\n(.*)\n(.*)/m)
-  fromPage('The first takes `[id]`, and the second `[stock, id]`')
+  const [, read, write] = readPage(GUIDE).match(/^## Write without a token[\s\S]*?```sql\n(.*)\n(.*)/m)
+  fromPage(GUIDE, 'The first takes `[id]`, and the second `[stock, id]`')
 
   await change('BEGIN', [])
   const [{ stock }] = await select(adapt(read), [id])
@@ -46,9 +49,9 @@ const toMysql = (statement) => statement.replaceAll(/\$\d/g, '?')
 
 /** `select` resolves with the rows of a statement, and `change` with the number of rows that the client reports. */
 async function createMysqlStore({ select, change }) {
-  const claim = fromPage('UPDATE products SET fence = ? WHERE id = ? AND fence <= ?;')
-  const read = fromPage('SELECT stock FROM products WHERE id = ? AND fence = ?;')
-  const write = fromPage('UPDATE products SET stock = ? WHERE id = ? AND fence = ?;')
+  const claim = fromPage(MYSQL_RECIPE, 'UPDATE products SET fence = ? WHERE id = ? AND fence <= ?;')
+  const read = fromPage(MYSQL_RECIPE, 'SELECT stock FROM products WHERE id = ? AND fence = ?;')
+  const write = fromPage(MYSQL_RECIPE, 'UPDATE products SET stock = ? WHERE id = ? AND fence = ?;')
   await change(TABLE, [])
   return {
     create: (id, stock) => change('INSERT INTO products (id, stock) VALUES (?, ?)', [id, stock]),
@@ -63,7 +66,7 @@ async function createMysqlStore({ select, change }) {
 }
 
 function importSequelizeSample() {
-  const { code } = readSamples(['docs/guide/fencing-tokens.md']).find(({ name }) => name === 'database.mjs')
+  const { code } = readSamples([MYSQL_RECIPE]).find(({ name }) => name === 'database.mjs')
   const resolved = code.replace("'sequelize'", JSON.stringify(pathToFileURL(resolveTool('sequelize'))))
   return import(`data:text/javascript,${encodeURIComponent(resolved)}`)
 }
@@ -72,8 +75,8 @@ function importSequelizeSample() {
 // true, or with false if the store refuses.
 const stores = {
   async Postgres(suite) {
-    const read = fromPage('UPDATE products SET fence = $1 WHERE id = $2 AND fence <= $1 RETURNING stock')
-    const write = fromPage('UPDATE products SET stock = $1 WHERE id = $2 AND fence = $3')
+    const read = fromPage(GUIDE, 'UPDATE products SET fence = $1 WHERE id = $2 AND fence <= $1 RETURNING stock')
+    const write = fromPage(GUIDE, 'UPDATE products SET stock = $1 WHERE id = $2 AND fence = $3')
     const server = await startPostgres()
     suite.after(() => server.stop())
     const db = new Client(server.url)

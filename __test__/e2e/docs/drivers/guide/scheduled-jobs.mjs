@@ -71,13 +71,4 @@ export default {
     await service.deleteExpiredCarts()
     assert.deepEqual(lines, ['Deleting expired carts'])
   },
-
-  'digest.mjs': async ({ scheduleDigest }) => {
-    let runs = 0
-    const [punctual, late] = [scheduleDigest(() => runs++), scheduleDigest(() => runs++)]
-
-    await punctual.execute()
-    await late.execute()
-    assert.equal(runs, 1)
-  },
 }
