@@ -43,7 +43,8 @@ const {
 /** Wider samples scroll sideways on the documentation site. */
 const MAX_COLUMNS = 76
 
-const USES_POSTGRES = /from '(pg|typeorm|@nestjs\/typeorm|@mikro-orm\/core)'/
+/** A page needs a database if it imports a client, or creates tables for a client that its driver passes in. */
+const USES_POSTGRES = /from '(pg|typeorm|@nestjs\/typeorm|@mikro-orm\/core)'|^-- schema\.sql$/m
 
 /** The pages whose samples run together with those of another page. */
 const LINKED_PAGES = { 'docs/recipes/placing-orders.md': ['docs/nestjs/shutdown.md'] }
@@ -121,7 +122,7 @@ describe('the code samples of the documentation', () => {
   before(async () => {
     workspace = makeWorkspace()
     assert.deepEqual(workspace.missing, [], 'The samples need these packages, which are not installed.')
-    if (programs.some(({ code }) => USES_POSTGRES.test(code))) {
+    if (programs.some(({ page }) => USES_POSTGRES.test(read(page)))) {
       postgres = await require('../../integration/fallback/postgres').startPostgres()
     }
 
