@@ -5,25 +5,7 @@ import { get } from 'node:http'
 import { mock } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { waitFor, withTimeout } from '../../../../../testbed/wait.js'
-
-async function serve(module, { startApp, require }) {
-  const app = await startApp(module, { listen: true })
-  const redlock = app.get(require('quorlock/nestjs').RedlockService)
-  await redlock.connect()
-  const url = await app.getUrl()
-  return { app, redlock, request: (path, method = 'POST', signal) => fetch(`${url}/${path}`, { method, signal }) }
-}
-
-/** Asserts that a request waits while its key is held, and releases the key afterwards. Resolves with its body. */
-async function readAfterWait(redlock, key, send) {
-  const lock = await redlock.acquire(key, 60_000)
-  const response = send()
-  await waitFor(() => redlock.stats().waiting === 1)
-  await lock.release()
-  const body = await (await response).text()
-  await waitFor(() => redlock.stats().held === 0)
-  return body
-}
+import { readAfterWait, serve } from '../requests.mjs'
 
 /** What a client of the chat receives: a whole answer, and one that is cut off after its first word. */
 const WHOLE_ANSWER = 'data: "Hello"\n\ndata: "world"\n\n'
@@ -126,49 +108,6 @@ export default {
       message: 'This is busy. Please try again in a moment.',
       code: 'ERR_LOCK_CONTENDED',
     })
-  },
-
-  'cards.service.ts': async ({ Card, CardsService }, { startApp, require }) => {
-    const { EntityManager, EntitySchema, RequestContext } = require('@mikro-orm/core')
-    const id = { type: 'number', primary: true }
-    const Account = new EntitySchema({ name: 'Account', properties: { id, balance: { type: 'number' } } })
-    const account = { kind: 'm:1', entity: () => Account }
-    const usedBy = { type: 'string', nullable: true }
-    const cards = new EntitySchema({ class: Card, properties: { id, account, usedBy } })
-    const { PGHOST: host, PGPORT: port, PGUSER: user, PGDATABASE: dbName } = process.env
-    const options = { entities: [Account, cards], host, port, user, dbName }
-    const { em, schema } = await require('@mikro-orm/postgresql').MikroORM.init(options)
-    await schema.create()
-    await em.fork().insert(Card, { id: 1, account: await em.fork().insert(Account, { balance: 0 }) })
-
-    const app = await startApp({ providers: [{ provide: EntityManager, useValue: em }, CardsService] })
-    const loadCard = (manager) => manager.findOneOrFail(Card, 1, { populate: ['account'] })
-    const inRequest = (work) => RequestContext.create(em, work)
-
-    // Another request gets its turn between this one's guard and its lock.
-    await inRequest(async () => {
-      await loadCard(em)
-      await inRequest(() => app.get(CardsService).topUp(1, 10))
-      await app.get(CardsService).topUp(1, 5)
-    })
-    assert.equal((await loadCard(em.fork())).account.balance, 15)
-
-    // A change that is flushed before the call is kept, and a later flush does not undo another request's top-up.
-    await inRequest(async () => {
-      const card = await loadCard(em)
-      card.usedBy = 'ann'
-      await em.flush()
-      await app.get(CardsService).topUp(1, 5)
-      await inRequest(() => app.get(CardsService).topUp(1, 10))
-      await em.flush()
-    })
-    const saved = await loadCard(em.fork())
-    assert.deepEqual([saved.usedBy, saved.account.balance], ['ann', 30])
-  },
-
-  'orders.controller.ts': async ({ OrdersController }, tools) => {
-    const { redlock, request } = await serve({ controllers: [OrdersController] }, tools)
-    assert.match(await readAfterWait(redlock, 'lock:orders', () => request('orders')), /sold/)
   },
 
   'carts.controller.ts': async ({ CartsController }, tools) => {
