@@ -81,7 +81,7 @@ describe('the Prisma recipe', () => {
     const shop = {
       module: class Shop {},
       imports: [
-        RedlockModule.forRoot({ nodes: cluster.urls, ...PATIENT, wait: 120_000, fencing }),
+        RedlockModule.forRoot({ nodes: cluster.urls, ...PATIENT, wait: 120_000, fencing, shutdownTimeout: 8000 }),
         database,
         ClsModule.forRoot({ plugins: [new ClsPluginTransactional({ adapter })] }),
       ],
