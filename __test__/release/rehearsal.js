@@ -49,7 +49,7 @@ test(`the release ${version}`, async (t) => {
   const [, alias] = guide.match(/^"redlock": "(npm:.+)"$/m)
 
   for (const manager of ['npm', 'pnpm', 'yarn']) {
-    await t.test(`${manager} installs both without Rust, and the README's quick start works`, async (t) => {
+    await t.test(`${manager} installs both without Rust, and the NestJS quick start works`, async (t) => {
       const folder = temporaryFolder(manager)
       await runIn(folder, env)('nest', 'new', 'shop', `--package-manager=${manager}`, '--skip-git', '--skip-install')
 

@@ -1,8 +1,7 @@
 'use strict'
 
-// The quick start of README.md works in an application as `nest new` makes it, and does what the page says. The
-// documentation has the same steps. With QUORLOCK_TEST_NEST_CLI=latest, npm installs the newest versions of the template
-// and of Nest.
+// The NestJS quick start works in an application as `nest new` makes it, and does what its page says. With
+// QUORLOCK_TEST_NEST_CLI=latest, npm installs the newest versions of the template and of Nest.
 
 const assert = require('node:assert/strict')
 const http = require('node:http')
@@ -19,12 +18,10 @@ const {
   addSample,
   checkQuickStart,
   code,
-  read,
   readSample,
   replaced,
   sendOrders,
   startApplication,
-  readSteps,
 } = require('./quick-start')
 
 const version = process.env.QUORLOCK_TEST_NEST_CLI
@@ -70,25 +67,20 @@ async function order(address) {
   return `${response.status} ${response.ok ? await response.text() : (await response.json()).message}`
 }
 
-test('the NestJS quick start of the documentation has the steps of the README, word for word', () => {
-  const [, section] = read('docs/start/nestjs.md').match(/^## Lock a method\n\n(.*?)^## /ms)
-  assert.equal(section, readSteps('README.md'))
-})
-
 /** The first application. The last tests use it again. */
 let first
 
 const repeated = (count, text) => Array(count).fill(text)
 
 for (const [name, options] of Object.entries(answers)) {
-  test(`the README's quick start accepts only three of five orders for three books in a "nest new" project with ${name}`, async (t) => {
+  test(`the NestJS quick start accepts only three of five orders for three books in a "nest new" project with ${name}`, async (t) => {
     const made = await makeApplication(options)
     first ??= made
     await checkQuickStart(t, made, cluster.urls[0])
   })
 }
 
-test("without @WithLock, the README's quick start oversells by accepting five orders for three books", async (t) => {
+test("without @WithLock, the NestJS quick start oversells by accepting five orders for three books", async (t) => {
   const made = await (first ?? makeApplication([]))
   const unlocked = replaced(code, code.match(/^ *@WithLock.*\n/m)[0], '')
   // On a busy machine, the orders can arrive far apart. So the warehouse, instead of sleeping, waits for all five.
@@ -117,7 +109,7 @@ async function startWarehouse(t) {
   return { sample: `{ count: ${ask('GET')}, reserve: ${ask('POST')} }`, left: () => books }
 }
 
-test("two processes of the README's quick start sell each of 100 books once while one of three servers dies", async (t) => {
+test("two processes of the NestJS quick start sell each of 100 books once while one of three servers dies", async (t) => {
   const made = await (first ?? makeApplication([]))
   const warehouse = await startWarehouse(t)
   // On a busy machine, the last of the orders waits longer than it may by default.

@@ -1,6 +1,6 @@
 'use strict'
 
-// The steps of the README's quick start, for an application that `nest new` has made.
+// The steps of the NestJS quick start, for an application that `nest new` has made.
 
 const assert = require('node:assert/strict')
 const { exec } = require('node:child_process')
@@ -15,11 +15,10 @@ const { readSamples, withPatientTimeouts } = require('./samples')
 
 const DEADLINE = 120_000
 
-const read = (page) => fs.readFileSync(path.join(root, page), 'utf8').replaceAll(/^<!-- sample: .*\n/gm, '')
-const readSteps = (page) => read(page).match(/^Add these two files\..*?^Now remove .*?\n\n/ms)[0]
-const steps = readSteps('README.md')
+const PAGE = 'docs/start/nestjs.md'
+const [, steps] = fs.readFileSync(path.join(root, PAGE), 'utf8').match(/^## Lock a method\n\n(.*?)^## /ms)
 
-const readSample = (file) => readSamples(['README.md']).find(({ name }) => name === file).code
+const readSample = (file) => readSamples([PAGE]).find(({ name }) => name === file).code
 const code = readSample('src/orders.ts')
 const NODES = "'redis://localhost:6379'"
 
@@ -94,10 +93,8 @@ module.exports = {
   addSample,
   checkQuickStart,
   code,
-  read,
   readSample,
   replaced,
   sendOrders,
   startApplication,
-  readSteps,
 }

@@ -54,6 +54,12 @@ const samples = readSamples([...new Set(selectedPages.flatMap((page) => [page, .
 const withDirective = (...names) => samples.filter(({ directive }) => names.includes(directive))
 const programs = withDirective(undefined, 'redis-down', 'stderr')
 
+// The README's sample imports the warehouse of the quick start, so it gets a copy in its own folder.
+if (selectedPages.includes('README.md')) {
+  const warehouse = readSamples(['docs/start/nestjs.md']).find(({ name }) => name === 'src/warehouse.ts')
+  programs.push({ ...warehouse, page: 'README.md' })
+}
+
 const titleOf = ({ page, line, name }) => `${page}:${line} ${name ?? ''}`.trim()
 const read = (file) => fs.readFileSync(path.join(root, file), 'utf8')
 
