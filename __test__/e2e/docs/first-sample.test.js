@@ -80,7 +80,7 @@ for (const [name, options] of Object.entries(answers)) {
   })
 }
 
-test("without @WithLock, the NestJS quick start oversells by accepting five orders for three books", async (t) => {
+test('without @WithLock, the NestJS quick start oversells by accepting five orders for three books', async (t) => {
   const made = await (first ?? makeApplication([]))
   const unlocked = replaced(code, code.match(/^ *@WithLock.*\n/m)[0], '')
   // On a busy machine, the orders can arrive far apart. So the warehouse, instead of sleeping, waits for all five.
@@ -109,7 +109,7 @@ async function startWarehouse(t) {
   return { sample: `{ count: ${ask('GET')}, reserve: ${ask('POST')} }`, left: () => books }
 }
 
-test("two processes of the NestJS quick start sell each of 100 books once while one of three servers dies", async (t) => {
+test('two processes of the NestJS quick start sell each of 100 books once while one of three servers dies', async (t) => {
   const made = await (first ?? makeApplication([]))
   const warehouse = await startWarehouse(t)
   // On a busy machine, the last of the orders waits longer than it may by default.
