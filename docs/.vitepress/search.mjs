@@ -17,11 +17,11 @@ export const searchOptions = {
   boost: { title: 4, text: 2, titles: 1 },
 
   // Each result is a section of a page. Pages that teach a topic rank above those that only list or mention it, and a
-  // page's introduction ranks above its details.
+  // page's introduction ranks above its details. That of a recipe does not, or it would outrank the guide to its topic.
   boostDocument(id, _term, section) {
     if (/\/api\//.test(id)) return 0.1
     const teaches = !/\/(reference\/(?!faq)|project\/|[A-Z]+\.html)/.test(id)
     const isIntroduction = section?.titles.length === 0
-    return (teaches ? 1 : 0.4) * (isIntroduction ? 1.5 : 1)
+    return (teaches ? 1 : 0.4) * (isIntroduction && !id.includes('/recipes/') ? 1.5 : 1)
   },
 }
