@@ -119,7 +119,7 @@ pub(crate) struct HeldLock {
     /// When the validity ends or has ended, in true time. [`World::check_rules`] updates it after each action.
     pub(crate) valid_until: Time,
     /// Whether time has passed while the holder could not reach a restarted server, and only the reclaim period
-    /// protected it. `docs/operations/connecting.md` admits that another process may then acquire the key.
+    /// protected it. `docs/explanation/guarantees.md` admits that another process may then acquire the key.
     pub(crate) has_missed_restart: bool,
     /// Whether another process has in fact acquired the key in that situation.
     pub(crate) is_superseded: bool,
