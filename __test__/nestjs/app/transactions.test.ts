@@ -29,6 +29,14 @@ const LOCK = 'lock:book'
 /** ../suite.js runs this file once for each storage driver of typeorm-transactional. */
 const DRIVER = process.env.QUORLOCK_TEST_STORAGE_DRIVER as 'default' | 'ASYNC_LOCAL_STORAGE'
 
+/**
+ * Makes the commit of a sale take 10 ms. This server syncs nothing to the disk, so a commit would otherwise often end
+ * before the next holder reads, and hide a lock that was released too early.
+ */
+const SLOW_COMMITS = `
+  CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01); RETURN NULL; END';
+  CREATE CONSTRAINT TRIGGER slow_commit AFTER INSERT ON sales INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pause()`
+
 /** Reads the stock, and writes what is left. Only a lock that lasts until the commit makes this right. */
 async function sell(db: Pick<EntityManager, 'query'>) {
   const [{ stock }] = await db.query('SELECT stock FROM books')
@@ -71,6 +79,7 @@ describe('within a transaction', () => {
     }).initialize()
     addTransactionalDataSource(db)
     await db.query('CREATE TABLE books (stock int); CREATE TABLE sales (id serial)')
+    await db.query(SLOW_COMMITS)
   })
 
   after(async () => {
