@@ -5,7 +5,8 @@ import { Server } from './server.mjs'
 const DATABASE = 'postgres' // the one that initdb makes
 const USER = 'example'
 
-export function startPostgres() {
+/** @param {object} [moreSettings] for postgresql.conf */
+export function startPostgres(moreSettings) {
   const launch = async (server) => {
     const data = server.path('data')
     const options = ['--username', USER, '--auth', 'trust', '--encoding', 'UTF8', '--locale', 'C', '--no-sync']
@@ -15,6 +16,7 @@ export function startPostgres() {
       unix_socket_directories: server.folder,
       shared_buffers: '16MB',
       fsync: 'off',
+      ...moreSettings,
     }
     const args = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`])
     await server.serve('postgres', ['-D', data, ...args])

@@ -7,6 +7,7 @@ const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const { Readable } = require('node:stream')
 const { describe, test } = require('node:test')
+const { describeContention } = require('./contention-contract')
 const { LockContendedError, LockLostError, RedlockClosedError, uniqueKey } = require('../helpers/quorlock')
 const { captureWarnings } = require('../helpers/warnings')
 const { recordMessages } = require('../integration/metrics/helpers')
@@ -16,13 +17,16 @@ const TTL = 20_000
 
 /**
  * @param {object} kind
- * @param {(t) => Promise<{ locks, subject? }>} kind.open creates an instance that is closed after test `t`. `subject` is
- * what its diagnostics messages name, if that is not the instance itself
+ * @param {(t, options?) => Promise<{ locks, subject? }>} kind.open creates an instance that is closed after test `t`.
+ * `subject` is what its diagnostics messages name, if that is not the instance itself
+ * @param {(t) => Promise<object>} [kind.openInOutage] creates an instance that cannot reach its store
  * @param {boolean} [kind.isDegraded] whether the locks come from a fallback
  * @param {boolean} [kind.hasTickets] whether the locks can be transferred
  */
-function describeProviderContract(name, { open, isDegraded = false, hasTickets = !isDegraded }) {
+function describeProviderContract(name, { open, openInOutage, isDegraded = false, hasTickets = !isDegraded }) {
   describe(name, () => {
+    describeContention({ open, openInOutage })
+
     test('withLock holds the lock while the callback runs, and resolves with its result', async (t) => {
       const { locks } = await open(t)
       const key = uniqueKey()

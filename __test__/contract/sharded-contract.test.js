@@ -18,7 +18,9 @@ describe('on a Redis Cluster', needsRedis, () => {
   })
 
   describeProviderContract('a Redlock with sharded: true', {
-    open: async (t) => ({ locks: await connectRedlock(t, { cluster: cluster.hosts }, { sharded: true }) }),
+    open: async (t, options) => ({
+      locks: await connectRedlock(t, { cluster: cluster.hosts }, { sharded: true, ...options }),
+    }),
   })
 
   describe('transfer with sharded: true', () =>

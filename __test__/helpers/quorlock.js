@@ -129,6 +129,7 @@ module.exports = {
   AS_OTHER_PROCESS,
   FOR_NEW_PREFIX,
   enableRestartGuard,
+  isFenced,
   overrideTiming,
   hasNoLeftoverKeys,
   getLeftoverKeys,

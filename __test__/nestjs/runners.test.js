@@ -9,6 +9,7 @@ const path = require('node:path')
 const { before, test } = require('node:test')
 const { compile, consumerOf, linkAll, runNode } = require('./consumer')
 const { PATIENT } = require('../helpers/timeouts')
+const { usePostgres } = require('../integration/fallback/postgres')
 const { useCluster } = require('../../testbed/cluster')
 
 const sources = path.join(__dirname, 'runners')
@@ -22,7 +23,10 @@ const TEST_TIMEOUT = 60_000
 const FAILING_TEST = 'busy.failing.js'
 const FULL_TEXT = /could not lock "lock:report": held by this process/
 
+const POSTGRES_TEST = 'postgres.faked.js'
+
 const cluster = useCluster(3)
+const pg = usePostgres()
 let folder
 
 before(() => {
@@ -42,7 +46,10 @@ function useFileNames(projectDir) {
 
 function run(args, cwd, env) {
   const QUORLOCK_TEST_OPTIONS = JSON.stringify({ nodes: cluster.urls, ...PATIENT, wait: TEST_TIMEOUT })
-  return runNode(args, { cwd, env: { QUORLOCK_TEST_OPTIONS, CI: '1', NO_COLOR: '1', ...env } })
+  return runNode(args, {
+    cwd,
+    env: { QUORLOCK_TEST_OPTIONS, QUORLOCK_TEST_POSTGRES: pg.url, CI: '1', NO_COLOR: '1', ...env },
+  })
 }
 
 function runJest(version, args, settings) {
@@ -81,6 +88,14 @@ for (const version of [29, 30]) {
     await assert.rejects(runJest(version, [], { testMatch: [`**/${FAILING_TEST}`] }), FULL_TEXT)
   })
 }
+
+test('locks in Postgres work under the fake timers of Jest 30, unless those include nextTick', async () => {
+  assert.match(await runJest(30, [], { testMatch: [`**/${POSTGRES_TEST}`] }), /Test Suites: 1 passed/)
+})
+
+test('locks in Postgres work under Vitest 5 when fake timers are enabled before quorlock is loaded', async () => {
+  assert.match(await runVitest([], { QUORLOCK_TEST_FAKED: '1' }, [POSTGRES_TEST]), /Test Files {2}1 passed/)
+})
 
 test('Jest 30 finds no open handles after tests that use locks', async () => {
   const output = await runJest(30, ['--detectOpenHandles', 'timers'])

@@ -1,30 +1,29 @@
-// Shares out the connections of the user's pool among the calls that need one for an attempt (transaction.ts).
+// Shares out the connections of the user's pool among the attempts (attempts.ts).
 
 import type { Pool, PoolClient } from 'pg'
-import type { Cancellation } from '../runtime/cancellation'
 import { endOfTurn, now, systemClock, timeoutError } from '../runtime/clock'
-import { LinkedList } from '../runtime/linked-list'
-import { sharedTimers } from '../runtime/shared-timers'
+import { FullPoolError } from './errors'
 
-/** How long a call is prepared to wait for a connection. */
-export interface Patience {
+/** What an attempt says when it asks for a connection. */
+export interface Need {
   readonly answerTimeoutMs: number
-  /** When the call's `wait` ends. */
-  readonly deadline: number
-  readonly signal: Cancellation
+  /** Whether a waiter has to give way, as for a first or a last attempt. Those in between would evict each other. */
+  isUrgent(): boolean
+  /** Called if the attempt has had its `answerTimeout`, but keeps its place because the connections are merely in use. */
+  onDelay(error: Error): void
 }
 
-/** The permission for one statement to wait inside Postgres. */
-export interface WaitPermit {
-  readonly timeoutMs: number
-  /** Whether the time was cut short because other calls need a connection. */
-  readonly isBrief: boolean
-  /** @param isInterrupted whether the connection was closed before the statement had ended */
-  end(isInterrupted: boolean): void
+/** A bid that waits inside Postgres, or would like to. */
+export interface Sleeper {
+  /** Called when there is room for it to wait. */
+  hurry(): void
+  /** Called when it has to give up its connection, perhaps repeatedly. */
+  evict(): void
 }
 
-/** A call that needs a connection. */
 interface Request {
+  readonly need: Need
+  readonly startedAt: number
   /** When the pool was asked. Null while the request is in the queue. */
   askedAt: number | null
   isSettled: boolean
@@ -33,10 +32,10 @@ interface Request {
 }
 
 /** For how long a statement that waits for a lock may keep its connection from a call that needs one. */
-const YIELD_AFTER_MS = 50
+const EVICT_AFTER_MS = 50
 
-/** For how long a statement still counts as waiting after its connection was closed, at most. */
-const MAX_LINGER_MS = 1000
+/** A backlog counts as moving for this long after a connection has come back. */
+const MOVING_MS = 1000
 
 const connectionsByPool = new WeakMap<Pool, Connections>()
 
@@ -47,21 +46,24 @@ const connectionsByPool = new WeakMap<Pool, Connections>()
  * calls from it although Postgres is healthy. So we never ask the pool for more connections than it may have, and the
  * other calls wait here, in order.
  *
- * Statements that wait for a lock only borrow what is spare: they get at most half of the pool, and they are evicted if
- * another call needs their connection. The exception is a writer that waits for readers, since it might starve otherwise.
+ * Statements that wait for a lock only borrow what is spare. They leave one connection free, further ones queue for their
+ * turn, and they are evicted if a first attempt or the application needs their connection. One may always wait, or a busy
+ * process would never get a busy key.
  */
 export class Connections {
   readonly #pool: Pool
-  readonly #queue = new LinkedList<Request>()
+  readonly #queue = new Set<Request>()
   /** How many connections the pool has been asked for, and has not provided yet. */
   #askedCount = 0
+  /** How many of those it had room for, so that any delay is that of Postgres. */
+  #connectingCount = 0
   #inUseCount = 0
   #lastReturnAt = -Infinity
 
-  /** For each statement that waits for a lock, the function that closes its connection. */
-  readonly #evictions = new Set<() => void>()
-  /** Counts those statements, and also the interrupted ones that Postgres may still be running. */
-  #waitCount = 0
+  /** Those that wait inside Postgres, in the order in which they began. */
+  readonly #waiting = new Set<Sleeper>()
+  /** Those that have found no room to wait, in order. They poll meanwhile. */
+  readonly #candidates = new Set<Sleeper>()
   #isWatching = false
 
   private constructor(pool: Pool) {
@@ -73,37 +75,39 @@ export class Connections {
   }
 
   /** Our public type of a pool does not require its options. */
-  get #size(): number {
+  get size(): number {
     return this.#pool.options?.max ?? Infinity
   }
 
   get #isFull(): boolean {
-    return this.#askedCount + this.#inUseCount >= this.#size
+    return this.#askedCount + this.#inUseCount >= this.size
   }
 
-  /** How many calls are waiting for a connection, here or among the pool's other users. */
-  get #shortage(): number {
-    const { waitingCount, idleCount } = this.#pool
-    return this.#queue.size + (waitingCount > idleCount ? waitingCount - idleCount : 0)
+  /** How many more connections the pool could provide at once. It is negative if callers are waiting in its queue. */
+  get #spareCount(): number {
+    const { totalCount, idleCount, waitingCount } = this.#pool
+    return this.size - totalCount + idleCount - waitingCount
   }
+
+  // -- Taking a connection
 
   /**
-   * Waits for a connection, which must go back through {@link release}.
+   * Waits for a connection, which must go back through {@link release}. After `cancel()`, the promise resolves to null.
    *
    * @param adopt is called at once with the connection. The pool has removed its error listener by then, so with a
    * promise, an error could arrive before the caller has added its own.
    */
-  take<T>(patience: Patience, adopt: (client: PoolClient) => T): Promise<T> {
-    const { promise, resolve, reject } = Promise.withResolvers<T>()
-    const { signal } = patience
+  take<T>(need: Need, adopt: (client: PoolClient) => T): { promise: Promise<T | null>; cancel(): void } {
+    const { promise, resolve, reject } = Promise.withResolvers<T | null>()
 
     const settle = () => {
       request.isSettled = true
-      if (place !== null) this.#queue.delete(place)
-      signal.onabort = null
+      this.#queue.delete(request)
       cancelTimeout()
     }
     const request: Request = {
+      need,
+      startedAt: now(),
       askedAt: null,
       isSettled: false,
       grant: (client) => {
@@ -115,13 +119,16 @@ export class Connections {
         reject(error)
       },
     }
-    const cancelTimeout = this.#startTimeout(request, patience)
+    const cancel = () => {
+      settle()
+      resolve(null)
+    }
+    const cancelTimeout = this.#startTimeout(request)
 
-    const place = this.#isFull || this.#queue.size > 0 ? this.#queue.push(request) : null
-    if (place === null) this.#askPool(request)
-    else signal.onabort = () => request.fail(signal.reason)
+    if (this.#isFull || this.#queue.size > 0) this.#queue.add(request)
+    else this.#askPool(request)
 
-    return promise
+    return { promise, cancel }
   }
 
   /** Returns a connection to the pool, which closes it unless it is reusable. */
@@ -131,102 +138,56 @@ export class Connections {
 
     client.release(!isReusable)
     this.#serveQueue()
+    this.#hurryCandidate()
   }
 
   /**
-   * Lets a statement wait for a lock for up to `timeoutMs`, or returns null if too many are waiting already.
+   * A request fails when nothing has happened for one `answerTimeout`. In the queue, it keeps its place for as long as
+   * other calls are using connections. That stops if Postgres is dead, because theirs are closed and no new ones arrive.
    *
-   * @param evict closes the statement's connection. Null if the statement must not give way to other calls.
+   * Returns a function that cancels the timeout.
    */
-  permitWait(timeoutMs: number, evict: (() => void) | null): WaitPermit | null {
-    const spareCount = this.#size === Infinity ? 0 : this.#size / 2
-    if (this.#waitCount >= (evict === null ? this.#size : spareCount)) return null
-
-    // A brief wait ends by itself, which saves its connection.
-    const canBeEvicted = evict !== null && timeoutMs > YIELD_AFTER_MS
-    const isBrief = canBeEvicted && this.#shortage > 0
-    const permittedMs = isBrief ? YIELD_AFTER_MS : timeoutMs
-    const endsAt = now() + permittedMs
-    const free = () => {
-      this.#waitCount -= 1
-    }
-
-    this.#waitCount += 1
-    if (canBeEvicted && !isBrief) this.#evictions.add(evict)
-    if (!this.#isWatching) this.#watchForShortage()
-
-    // Postgres takes a while to notice a closed connection. If the permit were free at once, a stream of aborted calls
-    // could pile up such sessions until the server has no connection left.
-    const end = (isInterrupted: boolean) => {
-      if (evict !== null) this.#evictions.delete(evict)
-
-      const lingerMs = isInterrupted ? Math.min(MAX_LINGER_MS, endsAt - now()) : 0
-      if (lingerMs > 0) systemClock.after(Math.ceil(lingerMs), free, { unref: true })
-      else free()
-    }
-    return { timeoutMs: permittedMs, isBrief, end }
-  }
-
-  /**
-   * Evicts a waiting statement for each connection that is lacking at two checks in a row, beginning with the latest,
-   * which has the least to lose. This has to poll, because the pool has no event for a query that joins its queue.
-   */
-  #watchForShortage(previousShortage = 0): void {
-    const check = () => {
-      // `pool.end()` needs all of the connections back.
-      if (this.#pool.ending) for (const evict of this.#evictions) evict()
-
-      const evictedCount = Math.min(previousShortage, this.#shortage)
-      const remainingShortage = this.#shortage - evictedCount
-      for (const evict of [...this.#evictions].reverse().slice(0, evictedCount)) evict()
-
-      this.#watchForShortage(remainingShortage)
-    }
-
-    this.#isWatching = this.#evictions.size > 0
-    if (this.#isWatching) systemClock.after(YIELD_AFTER_MS / 2, check, { unref: true })
-  }
-
-  /** Fails the request once its time is up, and returns a function that cancels that. */
-  #startTimeout(request: Request, patience: Patience): () => void {
-    const startedAt = now()
+  #startTimeout(request: Request): () => void {
+    const { answerTimeoutMs, onDelay } = request.need
 
     const check = () => {
       if (request.isSettled) return
 
-      const extraMs = this.#getExtraTimeMs(request, patience)
-      if (extraMs > 0) cancel = schedule(Math.ceil(extraMs))
-      else request.fail(timeoutError('the pool had no connection', now() - startedAt))
+      const lastProgressAt = request.askedAt ?? (this.#inUseCount > 0 ? now() : this.#lastReturnAt)
+      const extraMs = Math.floor(lastProgressAt + answerTimeoutMs - now())
+      const isConnecting = extraMs <= 0 && this.#connectingCount > 0
+      const waitedMs = now() - request.startedAt
+      const error = isConnecting ? timeoutError('no connection', waitedMs) : new FullPoolError(waitedMs)
+      if (extraMs <= 0) return request.fail(error)
+
+      cancel = schedule(extraMs)
+      onDelay(error)
     }
     // As in `withTimeout`, a connection that has arrived while the event loop was blocked still counts.
-    const schedule = (ms: number) => sharedTimers.after(ms, () => endOfTurn().then(check))
+    const schedule = (ms: number) => systemClock.after(ms, () => endOfTurn().then(check))
 
-    let cancel = schedule(patience.answerTimeoutMs)
+    let cancel = schedule(answerTimeoutMs)
     return () => cancel()
   }
 
-  /**
-   * Every request gets one `answerTimeout`. Until its call's `wait` ends, it then keeps its place for as long as other
-   * calls are using connections. That stops if Postgres is dead, because theirs are closed and no new ones arrive.
-   */
-  #getExtraTimeMs({ askedAt }: Request, { answerTimeoutMs, deadline }: Patience): number {
-    const lastProgressAt = askedAt ?? (this.#inUseCount > 0 ? now() : this.#lastReturnAt)
-    return Math.min(deadline, lastProgressAt + answerTimeoutMs) - now()
-  }
-
   #serveQueue(): void {
-    for (let head = this.#queue.first; head !== null && !this.#isFull; head = this.#queue.first) {
-      this.#queue.delete(head)
-      this.#askPool(head.value)
+    for (const request of this.#queue) {
+      if (this.#isFull) return
+
+      this.#queue.delete(request)
+      this.#askPool(request)
     }
   }
 
   #askPool(request: Request): void {
     request.askedAt = now()
+    const connecting = Number(this.#spareCount > 0)
     this.#askedCount += 1
+    this.#connectingCount += connecting
 
     const onError = (error: unknown) => {
       this.#askedCount -= 1
+      this.#connectingCount -= connecting
       if (!request.isSettled) request.fail(error)
 
       // A pool that has ended fails at once, so a direct call would recurse once for each request in the queue.
@@ -234,6 +195,7 @@ export class Connections {
     }
     const onConnect = (client: PoolClient) => {
       this.#askedCount -= 1
+      this.#connectingCount -= connecting
       this.#inUseCount += 1
       if (request.isSettled) this.release(client, { isReusable: true })
       else request.grant(client)
@@ -244,6 +206,80 @@ export class Connections {
     } catch (error) {
       // The pool throws if its connection string is invalid.
       onError(error)
+    }
+  }
+
+  // -- Waiting inside Postgres
+
+  /** Returns whether a bid may wait on the connection that it has. If not, it is queued until it does or withdraws. */
+  beginWait(sleeper: Sleeper): boolean {
+    const isOvertaking = this.#candidates.size > 0 && !this.#candidates.has(sleeper)
+    if (isOvertaking || !this.#hasRoomToWait(this.#spareCount)) {
+      this.#candidates.add(sleeper)
+      return false
+    }
+
+    this.#waiting.add(sleeper)
+    this.withdraw(sleeper)
+    if (!this.#isWatching) this.#watchForShortage()
+    return true
+  }
+
+  endWait(sleeper: Sleeper): void {
+    this.#waiting.delete(sleeper)
+    this.#hurryCandidate()
+  }
+
+  /** The bid no longer needs room to wait. */
+  withdraw(sleeper: Sleeper): void {
+    if (this.#candidates.delete(sleeper)) this.#hurryCandidate()
+  }
+
+  /** If the size of the pool is unknown, so is what it can spare. */
+  #hasRoomToWait(spareCount: number): boolean {
+    return this.#waiting.size === 0 || (spareCount > 0 && spareCount < Infinity)
+  }
+
+  #hurryCandidate(): void {
+    const [first] = this.#candidates
+    if (this.#hasRoomToWait(this.#spareCount - 1)) first?.hurry()
+  }
+
+  /**
+   * Evicts a waiter for each connection that has been lacking for a while. This has to poll, because the pool has no
+   * event for a query that joins its queue.
+   *
+   * @param earlierQueryCount how many were in that queue at the previous check
+   */
+  #watchForShortage(earlierQueryCount = 0): void {
+    const check = () => {
+      const queryCount = Math.max(0, -this.#spareCount)
+      // `pool.end()` needs all of the connections back.
+      if (this.#pool.ending) for (const sleeper of this.#waiting) sleeper.evict()
+      else this.#evict(this.#countUrgentRequests() + Math.min(earlierQueryCount, queryCount))
+
+      this.#watchForShortage(queryCount)
+    }
+
+    this.#isWatching = this.#waiting.size > 0
+    if (this.#isWatching) systemClock.after(EVICT_AFTER_MS / 2, check, { unref: true })
+  }
+
+  #countUrgentRequests(): number {
+    const dueBefore = now() - EVICT_AFTER_MS
+    const delayed = this.#queue.values().filter(({ need, startedAt }) => startedAt < dueBefore && need.isUrgent())
+    return delayed.take(this.#waiting.size + 1).toArray().length
+  }
+
+  /** Begins with the latest waiter, which has the least to lose. The oldest stays if it could not end a moving backlog. */
+  #evict(lackingCount: number): void {
+    const sleepers = [...this.#waiting].reverse()
+    const isMoving = this.#inUseCount > sleepers.length && now() - this.#lastReturnAt < MOVING_MS
+    const count = isMoving && lackingCount > sleepers.length ? sleepers.length - 1 : lackingCount
+
+    for (const sleeper of sleepers.slice(0, count)) {
+      this.#candidates.add(sleeper)
+      sleeper.evict()
     }
   }
 }

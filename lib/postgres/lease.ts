@@ -8,7 +8,6 @@ import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
 import type { LockRequest } from '../options/request'
 import { now, systemClock } from '../runtime/clock'
 import type * as api from '../types'
-import type { CallAttempts } from './attempts'
 import type { Transaction } from './transaction'
 
 /** What a call has acquired by the time its lock is granted. */
@@ -16,8 +15,8 @@ interface LeaseParts {
   readonly transaction: Transaction
   readonly attempts: number
   readonly ttlLock: Lease
-  readonly localLock: Lease
-  readonly callAttempts: CallAttempts
+  /** Lets the next call of this process ask for the keys. */
+  readonly onEnd: () => void
 }
 
 export const LOSS_MESSAGES: LossMessages = {
@@ -41,9 +40,6 @@ const EXPIRIES = new Set<api.LostReason | undefined>(['expired', 'maxHold', 'sta
  *
  * Only its holder frees a key early. So after a loss that cuts the validity short, such as a silence or `close()`, the
  * transaction stays open until the release, or for up to one TTL.
- *
- * The lease also owns the call's *local lock*, behind which the other calls of this process are queued. It ends all
- * three together.
  */
 export class PostgresLease extends Lease {
   /** A version 7 UUID without dashes, like the ids of the engine. */
@@ -52,8 +48,7 @@ export class PostgresLease extends Lease {
 
   readonly #transaction: Transaction
   readonly #ttlLock: Lease
-  readonly #localLock: Lease
-  readonly #callAttempts: CallAttempts
+  readonly #onEnd: () => void
   /** When the first TTL ends. With `holdForTtl`, the lock is kept until then. */
   readonly #keepUntil: number
   /** When the lock expires, unless it is renewed. */
@@ -65,12 +60,11 @@ export class PostgresLease extends Lease {
   #isHeldForTtl = false
 
   constructor(issuer: LeaseIssuer, request: LockRequest, parts: LeaseParts) {
-    const { transaction, attempts, ttlLock, localLock, callAttempts } = parts
+    const { transaction, attempts, ttlLock, onEnd } = parts
     super(issuer, request, request.ttl, attempts)
     this.#transaction = transaction
     this.#ttlLock = ttlLock
-    this.#localLock = localLock
-    this.#callAttempts = callAttempts
+    this.#onEnd = onEnd
     this.#keepUntil = now() + request.ttl
     this.#expiresAt = request.renew ? Infinity : this.#keepUntil
 
@@ -167,7 +161,7 @@ export class PostgresLease extends Lease {
     return this.#endPromise
   }
 
-  /** Releases the local lock only after Postgres has replied, so that the next call does not find the key still locked. */
+  /** Lets the next call in only after Postgres has replied, so that it does not find the key still locked. */
   async #releaseParts(): Promise<'released' | 'unknown'> {
     try {
       await this.#transaction.end()
@@ -175,9 +169,8 @@ export class PostgresLease extends Lease {
     } catch {
       return 'unknown'
     } finally {
-      this.#callAttempts.end()
+      this.#onEnd()
       this.#ttlLock.release()
-      await this.#localLock.release()
     }
   }
 }

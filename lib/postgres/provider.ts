@@ -11,7 +11,8 @@ import { assertNoEnvFileResidue } from '../options/keys'
 import { parseOptions } from '../options/settings'
 import { getOptionNames } from '../options/table'
 import type * as api from '../types'
-import { NODE_NAME, type PostgresSettings, PostgresSource } from './source'
+import { NODE_NAME } from './errors'
+import { type PostgresSettings, PostgresSource } from './source'
 import type { PostgresAcquireOptions, PostgresLockOptions, PostgresPool, PostgresWithLockOptions } from './types'
 
 /** Evaluates to `Real`, and fails to compile unless `Real` satisfies the structural type in our public signatures. */
@@ -41,10 +42,9 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * `answerTimeout`, but its key then stays taken until you release it, or for up to one TTL. `lock.extend()` checks with
  * Postgres that the transaction is still there.
  *
- * Calls in one process acquire a lock in the order in which they were made, and processes take turns by waiting
- * inside Postgres while the pool has connections to spare. A call that wants a key exclusively occupies a connection for
- * as long as it waits for holders with `shared: true`. Keys are hashed to 64 bits, so two keys with the same hash exclude
- * each other.
+ * Calls in one process acquire a key in the order in which they were made, except that they can pass one for several keys.
+ * Processes take turns by waiting inside Postgres while the pool has connections to spare. Keys are hashed to 64 bits, so two
+ * keys with the same hash exclude each other. It needs Postgres 14 or later, with `plpgsql`.
  *
  * No call takes `limit` or `ticket`, and of the events, only `lost` is emitted.
  *

@@ -1,118 +1,123 @@
 // Builds the statements of a lock's transaction (transaction.ts), and describes the rows that they return.
+//
+// Whatever varies is a literal in a SELECT. pg_stat_statements counts such statements as one, whereas each different
+// text of a DO block or a SET would push one of the application's statements out.
 
 /** The advisory locks that one call needs. */
 export interface AdvisoryLocks {
-  /** One signed 64-bit integer for each key, in decimal. */
+  /** One signed 64-bit integer for each key, in decimal. They are sorted as strings, which is the order of locking. */
   readonly ids: readonly string[]
   readonly shared: boolean
-  /** For how long the holder may rely on them after each sign of life. */
-  readonly ttl: number
 }
 
-/** Makes an attempt wait inside Postgres for some of its locks. */
+/** How a statement waits for locks inside Postgres. */
 export interface BlockingWait {
+  /** In the order in which it takes them. */
   readonly ids: readonly string[]
-  readonly timeoutMs: number
-  /** A writer that polled for readers might starve, so its wait does not depend on a spare connection. */
-  readonly isForReaders: boolean
+  /** The limit for the first lock. */
+  readonly firstMs: number
+  /** The limit for each later one, during which it keeps those before. */
+  readonly laterMs: number
+  readonly totalMs: number
 }
 
-/** The one row that `buildAttemptSql` returns. */
-export interface AttemptRow {
-  /** The id of the first lock that was unavailable, followed by " shared" if readers have it. Or {@link REPLICA}. */
-  refused: string | null
-}
-
-/** The one row that `buildRefusalSql` returns. */
-export interface RefusalRow {
-  /** The ids of the locks that have shared holders, if the refused lock was one of them. */
-  sharers: string[] | null
+/** The last row of `buildTrySql`. */
+export interface TryRow {
+  /** The position of the lock that was unavailable, counting from 1. It is 0 if there was none, or {@link REPLICA}. */
+  refused: number
   pid: number
 }
 
-/** What an attempt reports in place of an id if its server is a replica. */
-export const REPLICA = 'replica'
+/** The last row of `buildWaitSql`. */
+export interface WaitRow {
+  /** The id of the lock that was unavailable. Null if the transaction has all locks. */
+  refused: string | null
+}
+
+/** What a try reports if its server is a replica. */
+export const REPLICA = -1
 
 /** Builds the statement that makes Postgres end an idle transaction. Sending it again restarts that time. */
 export function buildKeepAliveSql(idleTimeoutMs: number): string {
-  return `SET LOCAL idle_in_transaction_session_timeout = ${idleTimeoutMs}`
+  return `SELECT ${setLocal('idle_in_transaction_session_timeout', idleTimeoutMs)}`
 }
 
 /**
- * Builds the statements that begin the transaction and try the locks.
+ * Builds the statements that begin the transaction and try the locks. After a refusal, it holds none of them.
+ *
+ * The `transaction_timeout` of Postgres 17 and later would end the lock of a working holder, so it is switched off.
+ */
+export function buildTrySql(locks: AdvisoryLocks, idleTimeoutMs: number): string {
+  return `BEGIN ISOLATION LEVEL READ COMMITTED;
+    ${buildKeepAliveSql(idleTimeoutMs)} ||
+      CASE WHEN current_setting('transaction_timeout', true) <> '0' THEN ${setLocal('transaction_timeout', 0)} END,
+      CASE WHEN pg_is_in_recovery() THEN ${REPLICA} ELSE ${buildTryAllSql(locks)} END AS refused,
+      pg_backend_pid() AS pid`
+}
+
+/**
+ * Builds the expression that takes all locks or none, and yields the position of the first that was unavailable.
  *
  * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
  * could each get some of them, and both fail.
  *
- * A writer that can wait learns in the same statement whether readers have refused it. One round trip later they may be
- * gone, and the call could no longer tell that it is entitled to wait for them.
+ * A transaction cannot give a lock back, so a refused one would keep free keys busy for a round trip. All locks but the
+ * last are therefore taken by the session first, and the transaction only takes them once it has the last. The session
+ * lets go of each on the way out of the nested expression, which multiplies the result by 1.
  */
-export function buildAttemptSql(
-  { ids, shared }: AdvisoryLocks,
-  idleTimeoutMs: number,
-  wait: BlockingWait | null,
-  canWait: boolean,
-): string {
-  const tryLock = shared ? 'pg_try_advisory_xact_lock_shared' : 'pg_try_advisory_xact_lock'
-  const describeRefusal = (id: string) =>
-    canWait && !shared
-      ? `CASE WHEN pg_try_advisory_xact_lock_shared('${id}'::bigint) THEN '${id} shared' ELSE '${id}' END`
-      : `'${id}'`
-  const tries = ids.toSorted().map((id) => `WHEN NOT ${tryLock}('${id}'::bigint) THEN ${describeRefusal(id)}`)
+function buildTryAllSql({ ids, shared }: AdvisoryLocks): string {
+  const mode = shared ? '_shared' : ''
+  const takeAll = ids.toReversed().map((id) => `pg_try_advisory_xact_lock${mode}(${id})`)
+  const wrap = (inner: string, id: string, index: number) =>
+    `CASE WHEN pg_try_advisory_lock${mode}(${id}) THEN ${inner} * pg_advisory_unlock${mode}(${id})::int ELSE ${index + 1} END`
 
-  return `
-      BEGIN ISOLATION LEVEL READ COMMITTED;
-      ${buildKeepAliveSql(idleTimeoutMs)};
-      ${wait === null ? '' : buildWaitSql(wait, shared)}
-      SELECT CASE WHEN pg_is_in_recovery() THEN '${REPLICA}' ${tries.join(' ')} END AS refused`
+  return ids.slice(0, -1).reduceRight(wrap, `CASE WHEN ${takeAll.join(' AND ')} THEN 0 ELSE ${ids.length} END`)
 }
 
-/** Builds the statements that follow a refusal: they find out how the call should wait, and end the transaction. */
-export function buildRefusalSql(idsToExamine: readonly string[] | null): string {
-  const sharers = idsToExamine === null ? 'NULL' : buildSharersSql(idsToExamine)
-  return `SELECT ${sharers} AS sharers, pg_backend_pid() AS pid; COMMIT`
+/** Builds the statement that finds out whether a lock is free or has only readers. It keeps nothing. */
+export function buildAdmitsReadersSql(id: string): string {
+  return `SELECT CASE WHEN pg_try_advisory_lock_shared(${id}) THEN pg_advisory_unlock_shared(${id}) END AS admits`
 }
 
 /**
- * Builds the expression that lists the locks with shared holders. A lock has such holders if it is only available in
- * shared mode.
- */
-function buildSharersSql(ids: readonly string[]): string {
-  return `
-        ARRAY(
-          SELECT k::text FROM unnest('{${ids}}'::bigint[]) AS k
-          WHERE CASE WHEN pg_try_advisory_xact_lock(k) THEN false ELSE pg_try_advisory_xact_lock_shared(k) END
-        )`
-}
-
-/**
- * Builds the statements that wait for locks. Every process takes them in the same order, to avoid deadlocks.
+ * Builds the statements that wait for locks, in a transaction that has been refused.
  *
- * Both timeouts replace those of the pool or the role. `lock_timeout` starts anew for each lock, so it is set to the
- * time that is left. Its error is caught, which frees the locks taken so far, and keeps it out of the server's log.
+ * Both timeouts replace those of the pool or the role. The error of `lock_timeout` is caught, which frees the locks taken
+ * so far, and keeps it out of the server's log.
  *
  * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that it holds up
- * nobody. The setting is not available before version 14 or on Windows, so its errors are ignored.
+ * nobody. The setting is not available on Windows, so its errors are ignored.
  */
-function buildWaitSql({ ids, timeoutMs }: BlockingWait, shared: boolean): string {
-  const elapsedMs = '(1000 * extract(epoch FROM clock_timestamp() - statement_timestamp()))::int'
+export function buildWaitSql({ ids, firstMs, laterMs, totalMs }: BlockingWait, shared: boolean): string {
+  const settings = [
+    setLocal('statement_timeout', 0),
+    setLocal('quorlock.ids', `{${ids}}`),
+    setLocal('quorlock.limits_ms', `{${[firstMs, laterMs, totalMs]}}`),
+    setLocal('quorlock.refused', ''),
+  ]
 
-  return `
-  DO $$ BEGIN
-    PERFORM set_config('client_connection_check_interval', '200', true);
-  EXCEPTION WHEN OTHERS THEN
-  END $$;
-  SET LOCAL statement_timeout = 0;
-  DO $$ DECLARE k bigint; BEGIN
-    FOREACH k IN ARRAY '{${ids.toSorted(compareIds)}}'::bigint[] LOOP
-      PERFORM set_config('lock_timeout', greatest(1, ${timeoutMs} - greatest(0, ${elapsedMs}))::text, true);
-      PERFORM ${shared ? 'pg_advisory_xact_lock_shared' : 'pg_advisory_xact_lock'}(k);
-    END LOOP;
-  EXCEPTION WHEN lock_not_available THEN
-  END $$;
-  SET LOCAL statement_timeout TO DEFAULT;`
+  return `SELECT ${settings.join(', ')};
+    DO $$ BEGIN
+      PERFORM ${setLocal('client_connection_check_interval', 20)};
+    EXCEPTION WHEN OTHERS THEN
+    END $$;
+    DO $$ DECLARE
+      id bigint;
+      limits_ms int[] := current_setting('quorlock.limits_ms');
+      limit_ms int := limits_ms[1];
+    BEGIN
+      FOREACH id IN ARRAY current_setting('quorlock.ids')::bigint[] LOOP
+        limit_ms := least(limit_ms, limits_ms[3] - floor(1000 * extract(epoch FROM clock_timestamp() - statement_timestamp())));
+        PERFORM set_config('lock_timeout', greatest(1, limit_ms)::text, true), pg_advisory_xact_lock${shared ? '_shared' : ''}(id);
+        limit_ms := limits_ms[2];
+      END LOOP;
+    EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+      PERFORM set_config('quorlock.refused', id::text, true);
+    END $$;
+    SELECT nullif(current_setting('quorlock.refused'), '') AS refused`
 }
 
-function compareIds(one: string, other: string): number {
-  return Number(BigInt(one) - BigInt(other))
+/** Builds the expression that changes a setting until the end of the transaction. */
+function setLocal(name: string, value: string | number): string {
+  return `set_config('${name}', '${value}', true)`
 }

@@ -1,36 +1,32 @@
 // The server's side of a lock in Postgres: a transaction that holds advisory locks on one connection of the user's pool.
-// source.ts begins it, lease.ts ends it, and sql.ts builds its statements.
+// attempts.ts begins it, lease.ts ends it, and sql.ts builds its statements.
 
 import type { Duplex } from 'node:stream'
 import type { DatabaseError, PoolClient, QueryConfig, QueryResult } from 'pg'
 import { MAX_MS } from '../errors/validate'
 import { TIMING } from '../options/timing'
-import { withTimeout } from '../runtime/clock'
+import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
-import { sharedTimers } from '../runtime/shared-timers'
 import type { VoteCode } from '../types'
-import type { Connections, Patience, WaitPermit } from './connections'
+import type { Connections } from './connections'
 import {
   type AdvisoryLocks,
-  type AttemptRow,
   type BlockingWait,
-  buildAttemptSql,
+  buildAdmitsReadersSql,
   buildKeepAliveSql,
-  buildRefusalSql,
+  buildTrySql,
+  buildWaitSql,
   REPLICA,
-  type RefusalRow,
+  type TryRow,
+  type WaitRow,
 } from './sql'
 
-/** Why an attempt has not got its locks. */
+/** Why a try has not got its locks. */
 export interface Refusal {
   /** The first lock that was unavailable. */
   readonly id: string
-  /** If shared holders have kept an exclusive attempt from that lock, all the locks that they have. */
-  readonly sharedIds: readonly string[] | null
   /** Whether a pooler such as PgBouncer stands between this process and Postgres. */
   readonly isPooled: boolean
-  /** Whether the attempt could not wait as it was meant to, so that the call has to back off. */
-  readonly hasYielded: boolean
 }
 
 /** The typings of pg lack the process id that the server has announced. A pooler announces one that it has made up. */
@@ -47,6 +43,9 @@ const MIN_IDLE_TIMEOUT_MS = 60_000
 
 /** The SQLSTATEs with which a `lock_timeout` can end a statement, if it strikes just as the lock is granted. */
 const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
+
+/** For how long we wait for Postgres to close an interrupted connection. On Windows, it only does so with the statement's end. */
+const MAX_CLOSE_MS = 500
 
 function noop(): void {}
 
@@ -72,108 +71,89 @@ export class Transaction {
   /** Resolves when the latest statement has succeeded or failed. Null if it already has. */
   #lastQuery: Promise<unknown> | null = null
   /** The longest TTL that the locks have had. */
-  #longestTtl: number
+  #longestTtl = 0
   #isSilent = false
   #isReleased = false
-  /** Whether a statement is waiting for a lock. */
-  #isWaiting = false
-  #isInterrupted = false
-  #cancelKeepAlive: (() => void) | undefined
+  /** Resolves when the connection is gone. Null unless a wait has been interrupted. */
+  #closed: Promise<void> | null = null
+  #cancelTimer: (() => void) | undefined
 
-  private constructor(connections: Connections, client: PoolClient, answerTimeoutMs: number, ttl: number) {
+  /** Takes over a connection, which it gives back at its {@link end}, or when a statement fails. */
+  constructor(connections: Connections, client: PoolClient, answerTimeoutMs: number) {
     this.#connections = connections
     this.#client = client
     this.#answerTimeoutMs = answerTimeoutMs
-    this.#longestTtl = ttl
 
     // Without a listener, an error on the connection would end the process.
     client.on('error', this.#onError)
   }
 
-  /** Waits for a connection. The caller must then either call {@link begin} or {@link abandon}. */
-  static connect(connections: Connections, patience: Patience, ttl: number): Promise<Transaction> {
-    return connections.take(patience, (client) => new Transaction(connections, client, patience.answerTimeoutMs, ttl))
-  }
+  // -- Getting the locks
 
-  /** Returns the connection unused. */
-  abandon(): void {
-    this.#releaseClient({ isReusable: true })
-  }
+  /** Begins the transaction, and takes all of the locks or none. Resolves to null if it has them. */
+  async tryLocks(locks: AdvisoryLocks, ttl: number): Promise<Refusal | null> {
+    this.#longestTtl = ttl
+    const reply = await this.#query(buildTrySql(locks, this.#getIdleTimeoutMs(ttl)))
 
-  /**
-   * Makes one attempt to take all of the locks, and resolves to null if it has them. If any is unavailable, it takes
-   * none, and gives up the connection.
-   *
-   * @param canWait false if no attempt will follow. The search for shared holders is then left out, because it takes
-   * locks for a moment, which could refuse other calls.
-   */
-  async begin(locks: AdvisoryLocks, wait: BlockingWait | null, canWait: boolean): Promise<Refusal | null> {
-    const evict = wait?.isForReaders ? null : () => this.interruptWait()
-    const permit = wait && this.#connections.permitWait(wait.timeoutMs, evict)
-
-    let reply: Reply
-    if (wait === null || permit === null) {
-      reply = await this.#query(buildAttemptSql(locks, this.#idleTimeoutMs, null, canWait))
-    } else {
-      const sql = buildAttemptSql(locks, this.#idleTimeoutMs, { ...wait, timeoutMs: permit.timeoutMs }, canWait)
-      const replyInTime = await this.#waitForLocks(sql, permit)
-      if (replyInTime === null) return { id: wait.ids[0] as string, sharedIds: null, isPooled: false, hasYielded: true }
-      reply = replyInTime
-    }
-
-    const { refused } = getSelectedRow<AttemptRow>(reply)
-    if (refused === null) {
-      this.#scheduleKeepAlive()
-      return null
-    }
+    // The application may have told pg to parse integers into something else.
+    const row = getLastRow<TryRow>(reply)
+    const refused = Number(row.refused)
     if (refused === REPLICA) {
       // A replica has advisory locks of its own. Drop the connection, since the next one may lead to the primary.
       this.#destroy()
       throw voteError('NOT_MASTER', 'this server is a replica')
     }
-
-    const [id, mode] = refused.split(' ') as [string, 'shared'?]
-    const hasYielded = permit === null ? wait !== null : permit.isBrief
-    return { id, hasYielded, ...(await this.#endAfterRefusal(mode === 'shared' ? locks.ids : null)) }
+    return refused === 0
+      ? null
+      : { id: locks.ids[refused - 1] as string, isPooled: Number(row.pid) !== this.#client.processID }
   }
 
-  /** Ends a statement that is waiting for a lock, by destroying the connection. The attempt then counts as refused. */
-  interruptWait(): void {
-    if (!this.#isWaiting) return
-
-    this.#isInterrupted = true
-    this.#destroy()
-  }
-
-  /** Resolves to null if the wait was interrupted. */
-  async #waitForLocks(text: string, permit: WaitPermit): Promise<Reply | null> {
-    this.#isWaiting = true
-    try {
-      // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
-      const query = { text, query_timeout: MAX_MS }
-      const reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + permit.timeoutMs))
-      return this.#isInterrupted ? null : reply
-    } catch (error) {
-      if (this.#isInterrupted || WAIT_ENDED.has((error as DatabaseError).code)) return null
-      throw error
-    } finally {
-      this.#isWaiting = false
-      permit.end(this.#isInterrupted)
-    }
+  /** Whether a lock that has refused a writer has only readers, or none any more. */
+  async admitsReaders(id: string): Promise<boolean> {
+    return getLastRow<{ admits: true | null }>(await this.#query(buildAdmitsReadersSql(id))).admits === true
   }
 
   /**
-   * Ends the transaction, and finds out in the same round trip how the call should wait. An attempt that succeeds thus
-   * does not pay for those questions.
-   *
-   * @param idsToExamine the locks whose shared holders matter, if any
+   * Waits for the locks after a refusal, and resolves to null if it has them all. Otherwise it has none, and resolves to
+   * the id of one that was unavailable. The connection may then be gone.
    */
-  async #endAfterRefusal(idsToExamine: readonly string[] | null): Promise<Pick<Refusal, 'sharedIds' | 'isPooled'>> {
-    const reply = await this.#query(buildRefusalSql(idsToExamine))
-    this.#releaseClient({ isReusable: true })
+  async waitForLocks(wait: BlockingWait, shared: boolean): Promise<string | null> {
+    try {
+      // The pool's `query_timeout` is not meant for a statement that waits on purpose, and 0 would not override it.
+      const query = { text: buildWaitSql(wait, shared), query_timeout: MAX_MS }
+      const reply = await this.#query(query, Math.min(MAX_MS, this.#answerTimeoutMs + wait.totalMs))
+      if (this.#closed === null) return getLastRow<WaitRow>(reply).refused
+    } catch (error) {
+      if (this.#closed === null && !WAIT_ENDED.has((error as DatabaseError).code)) throw error
+    }
 
-    const { sharers, pid } = getSelectedRow<RefusalRow>(reply)
-    return { sharedIds: sharers, isPooled: pid !== this.#client.processID }
+    await this.#closed
+    return wait.ids[0] as string
+  }
+
+  /**
+   * Ends a wait by closing our side of the connection. We keep it until Postgres has closed its own, because the session
+   * counts towards the server's limits until then, and may still be granted the lock.
+   */
+  interruptWait(): void {
+    if (this.#isReleased) return
+
+    this.#closed = new Promise((resolve) => (this.onFault = resolve))
+    this.#client.connection?.stream.end()
+    this.#cancelTimer = systemClock.after(MAX_CLOSE_MS, this.#onError)
+  }
+
+  // -- Holding them
+
+  /** Whether Postgres would keep the locks for long enough to serve a call with this TTL. */
+  covers(ttl: number): boolean {
+    return this.#getIdleTimeoutMs(ttl) <= this.#getIdleTimeoutMs(this.#longestTtl)
+  }
+
+  /** Begins the periodic keep-alive, in the async context of the holder, in which its listeners learn of a loss. */
+  keepOpen(ttl: number): void {
+    this.#longestTtl = ttl
+    this.#scheduleKeepAlive()
   }
 
   /**
@@ -196,8 +176,8 @@ export class Transaction {
    * For how long Postgres keeps the transaction if this process sends nothing. We only notice a silence when the next
    * keep-alive times out, and the holder has one TTL from then on.
    */
-  get #idleTimeoutMs(): number {
-    const neededMs = TIMING.postgresKeepAlive + this.#answerTimeoutMs + this.#longestTtl
+  #getIdleTimeoutMs(ttl: number): number {
+    const neededMs = TIMING.postgresKeepAlive + this.#answerTimeoutMs + ttl
     return Math.min(MAX_MS, Math.max(MIN_IDLE_TIMEOUT_MS, neededMs))
   }
 
@@ -210,12 +190,12 @@ export class Transaction {
     this.#longestTtl = Math.max(this.#longestTtl, ttl)
 
     // The pool's `query_timeout` would look like a failure, and with `pipeline: true` it closes the connection.
-    const query = { text: buildKeepAliveSql(this.#idleTimeoutMs), query_timeout: MAX_MS }
+    const query = { text: buildKeepAliveSql(this.#getIdleTimeoutMs(this.#longestTtl)), query_timeout: MAX_MS }
     const reply = this.#enqueue(query)
     reply.catch(() => this.#destroy())
 
     try {
-      await withTimeout(this.#answerTimeoutMs, reply, 'no answer', sharedTimers)
+      await withTimeout(this.#answerTimeoutMs, reply, 'no answer')
     } catch (error) {
       this.#isSilent = true
       this.onFault()
@@ -240,16 +220,11 @@ export class Transaction {
       await this.#lastQuery
       this.#scheduleKeepAlive()
     }
-
-    // Unlike a shared timer, a promise keeps the holder's async context, in which its listeners learn of a loss.
-    const due = new Promise<void>((resolve) => {
-      this.#cancelKeepAlive = sharedTimers.after(TIMING.postgresKeepAlive, resolve, { unref: true })
-    })
-    due.then(sendKeepAlive)
+    this.#cancelTimer = systemClock.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 
   #query(query: string | QueryConfig, timeoutMs = this.#answerTimeoutMs): Promise<Reply> {
-    return withTimeout(timeoutMs, this.#enqueue(query), 'no answer', sharedTimers).catch((error: unknown) => {
+    return withTimeout(timeoutMs, this.#enqueue(query), 'no answer').catch((error: unknown) => {
       this.#destroy()
       throw error
     })
@@ -281,7 +256,7 @@ export class Transaction {
     if (this.#isReleased) return
 
     this.#isReleased = true
-    this.#cancelKeepAlive?.()
+    this.#cancelTimer?.()
 
     // A broken connection keeps its listener, because it may emit further errors while it closes.
     if (isReusable) this.#client.off('error', this.#onError)
@@ -292,9 +267,9 @@ export class Transaction {
   }
 }
 
-/** Returns the row of the one SELECT among several statements. */
-function getSelectedRow<Row>(reply: Reply): Row {
-  return (reply as QueryResult[]).find(({ rows }) => rows.length > 0)?.rows[0]
+/** Returns the row of the last statement. */
+function getLastRow<Row>(reply: Reply): Row {
+  return (Array.isArray(reply) ? reply.at(-1) : reply)?.rows[0]
 }
 
 function voteError(code: VoteCode, message: string): Error {

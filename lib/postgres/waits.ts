@@ -1,77 +1,75 @@
-// Decides whether a call that Postgres has refused waits there for its lock, or polls for it (source.ts).
+// Decides for which of its locks a refused bid waits, and for how long.
 //
-// Polling is unfair: a process that releases a key asks for it again at once, while the others are backing off. And a
-// key that readers share may never be without holders. Postgres serves those who wait inside it in order, and admits
-// nobody else in the meantime.
+// A cart for a book and a pen may never find both free at the same moment, so it has to keep one while it waits for the
+// other. But a cart that waits long for the book must not stop the sale of the pen. As in the engine
+// (acquire/backfill.rs), it therefore keeps keys only for a *turn*, and the turns grow until one outlasts the holders:
+//
+// 1. `single`: it waits for the key that has refused it, and keeps nothing meanwhile. A bid for one key stays here.
+// 2. `turn`: once another key has refused it too, it takes all of them in order, and waits a turn for each.
+// 3. `afterTurn`: if a key outlasts the turn, it gives the others back and waits for that one. It then waits briefly for
+//    the others, because they may belong to a caller that nests the same keys in another order. If that fails, the
+//    next turn begins.
 
-import { now } from '../runtime/clock'
 import type { BlockingWait } from './sql'
-import type { Refusal } from './transaction'
 
 /**
- * A statement that waits for a lock ends after this time, and the next one follows at once. Without the limit there
- * could be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of
- * the lock may be waiting for that index.
+ * A statement waits for one lock for at most this long, and the next one follows at once. Without the limit there could
+ * be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of the lock
+ * may be waiting for that index. It must not be short, because each statement joins the queue in Postgres at the end.
  */
-const MAX_STATEMENT_MS = 10_000
+const MAX_LOCK_WAIT_MS = 10_000
 
-/** Each new statement goes to the end of the queue in Postgres, so they must not be too short. */
-const MIN_STATEMENT_MS = 1000
+const FIRST_TURN_MS = 100
+const TURN_GROWTH = 4
 
-/** Plans the attempts of one call. */
+/** The shortest `lock_timeout`, since 0 means none. */
+const NO_WAIT_MS = 1
+
 export class WaitPlan {
-  readonly #deadline: number
-  readonly #lastRetryAt: number
-  /** The limit unless the call waits for readers. It is short, because a silent server is only noticed after it. */
-  readonly #statementMs: number
-  /** The ids of the locks that the call has had to wait for. */
-  readonly #busyIds = new Set<string>()
-  #next: Pick<BlockingWait, 'ids' | 'isForReaders'> | null = null
+  readonly #ids: readonly string[]
+  #step: 'single' | 'turn' | 'afterTurn' = 'single'
+  /** The lock to wait for outside a turn. Null before the first refusal. */
+  #awaitedId: string | null
+  #turnMs = FIRST_TURN_MS
+  /** Only counts for a bid that polls. Otherwise, the turn ends with its statement. */
+  #turnEndsAt = 0
 
-  /** @param lastRetryAt when a call with a `retryCount` would give up if it polled, and otherwise `Infinity` */
-  constructor(deadline: number, lastRetryAt: number, answerTimeoutMs: number) {
-    this.#deadline = deadline
-    this.#lastRetryAt = lastRetryAt
-    this.#statementMs = Math.min(MAX_STATEMENT_MS, Math.max(MIN_STATEMENT_MS, answerTimeoutMs / 2))
+  constructor(ids: readonly string[], awaitedId: string | null) {
+    this.#ids = ids
+    this.#awaitedId = awaitedId
   }
 
-  /** Whether the call has waited in Postgres for as long as its `retryCount` would have lasted. */
-  get isUsedUp(): boolean {
-    return this.#next !== null && this.getWait() === null
+  /** The locks for which later calls of this process have to wait. */
+  get claimedIds(): readonly string[] {
+    return this.#step === 'turn' || this.#awaitedId === null ? this.#ids : [this.#awaitedId]
   }
 
-  /** Returns how the next attempt waits, or null if it only tries the locks. */
-  getWait(): BlockingWait | null {
-    if (this.#next === null) return null
+  getWait(remainingMs: number): BlockingWait {
+    const isTurn = this.#step === 'turn'
+    const ids = [...new Set([...this.claimedIds, ...this.#ids])]
+    const firstMs = isTurn ? this.#turnMs : MAX_LOCK_WAIT_MS
+    const laterMs = { single: NO_WAIT_MS, turn: this.#turnMs, afterTurn: FIRST_TURN_MS }[this.#step]
 
-    const remainingMs = this.#next.isForReaders
-      ? Math.min(MAX_STATEMENT_MS, this.#deadline - now())
-      : Math.min(this.#statementMs, Math.min(this.#deadline, this.#lastRetryAt) - now())
-    return remainingMs > 0 ? { ...this.#next, timeoutMs: Math.ceil(remainingMs) } : null
+    const totalMs = Math.min(Math.ceil(remainingMs), firstMs + laterMs * (ids.length - 1))
+    return { ids, firstMs, laterMs, totalMs }
   }
 
-  onRefusal({ id, sharedIds, isPooled }: Refusal): void {
-    const { ids: awaitedIds = [], isForReaders = false } = this.#next ?? {}
-    if (awaitedIds.includes(id) && sharedIds === null) return
+  /** A try has found this lock busy. It is merely the first in their order, so it counts for less than a timeout. */
+  onRefusal(id: string, willWait: boolean, now: number): void {
+    if (this.#step === 'single' || (!willWait && now >= this.#turnEndsAt)) this.onTimeout(id, now)
+  }
 
-    if (sharedIds !== null) {
-      // The earlier ids stay, or readers would take each lock back while the call waits for another.
-      const ids = new Set([...(isForReaders ? awaitedIds : []), id, ...sharedIds])
-      this.#next = { ids: [...ids], isForReaders: true }
-      for (const busyId of ids) this.#busyIds.add(busyId)
-    } else if (isPooled) {
-      // The waiters of many processes could take all of the pooler's connections, and we could not tell.
-      this.#next = null
-    } else {
-      // A call for several keys leaves the others free while it waits for one, until it finds itself going in circles.
-      const ids = this.#busyIds.has(id) ? [...this.#busyIds] : [id]
-      this.#busyIds.add(id)
-      this.#next = { ids, isForReaders: false }
+  /** The wait for this lock has run out. */
+  onTimeout(id: string, now: number): void {
+    this.#awaitedId ??= id
+
+    if (this.#step === 'turn') {
+      this.#step = 'afterTurn'
+      this.#awaitedId = id
+      this.#turnMs = Math.min(MAX_LOCK_WAIT_MS, this.#turnMs * TURN_GROWTH)
+    } else if (id !== this.#awaitedId) {
+      this.#step = 'turn'
+      this.#turnEndsAt = now + this.#turnMs
     }
-  }
-
-  /** After a failure, a plain attempt shows soonest whether Postgres is back. */
-  onFailure(): void {
-    this.#next = null
   }
 }

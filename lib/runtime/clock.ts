@@ -29,7 +29,7 @@ export interface TimerOptions {
  * The promise form of `setTimeout`. `node:test` replaces the method on `scheduler` itself, but not on its prototype,
  * and other test runners leave it alone.
  */
-const wait: (ms: number, options?: { signal: AbortSignal; ref: boolean }) => Promise<void> = (
+const wait: (ms: number, options?: { signal?: AbortSignal; ref: boolean }) => Promise<void> = (
   Object.getPrototypeOf(scheduler).wait ?? scheduler.wait
 ).bind(scheduler)
 
@@ -39,23 +39,42 @@ export const endOfTurn = (): Promise<void> => scheduler.yield()
 /** Monotonic time in milliseconds. Fake timers replace the method on `performance` itself, but not on its prototype. */
 export const now: () => number = (Object.getPrototypeOf(performance).now ?? performance.now).bind(performance)
 
+/**
+ * Node.js builds an error for each `wait` that is aborted, which takes as long as a query. Most timeouts are cancelled
+ * almost at once, so a timer begins with a short wait that is simply left to run out.
+ */
+const FIRST_STAGE_MS = 10
+
 /** The clock of every instance except a `TestRedlock`. */
 export const systemClock: Clock = Object.freeze({
   now,
 
   after(ms: number, fn: () => void, { unref = false }: TimerOptions = {}) {
-    const controller = new AbortController()
-    const { signal } = controller
+    const dueAt = now() + ms
+    let isCancelled = false
+    let controller: AbortController | undefined
 
     // The timer can still be cancelled between its expiry and the microtask that calls `fn`.
     const fire = () => {
-      if (!signal.aborted) fn()
+      if (!isCancelled) fn()
     }
-    const ignoreCancellation = () => {}
-    wait(ms, { signal, ref: !unref }).then(fire, ignoreCancellation)
+    const waitForTheRest = () => {
+      if (isCancelled) return
 
-    // Without a reason, each cancellation would create a DOMException, which is slow.
-    return () => controller.abort('cancelled')
+      controller = new AbortController()
+      const ignoreCancellation = () => {}
+      wait(Math.max(1, Math.ceil(dueAt - now())), { signal: controller.signal, ref: !unref }).then(
+        fire,
+        ignoreCancellation,
+      )
+    }
+    wait(Math.min(ms, FIRST_STAGE_MS), { ref: !unref }).then(ms > FIRST_STAGE_MS ? waitForTheRest : fire)
+
+    return () => {
+      isCancelled = true
+      // Without a reason, each cancellation would create a DOMException, which is slow.
+      controller?.abort('cancelled')
+    }
   },
 
   defer(fn: () => void) {
@@ -74,14 +93,9 @@ export function sleep(ms: number): Promise<void> {
  * After the event loop has been blocked, Node.js runs timers before it reads sockets. The rejection therefore waits for
  * the end of the turn, so that a reply that arrived in the meantime still counts.
  */
-export function withTimeout<T>(
-  ms: number,
-  promise: T | PromiseLike<T>,
-  problem: string,
-  timers: Pick<Clock, 'after'> = systemClock,
-): Promise<T> {
+export function withTimeout<T>(ms: number, promise: T | PromiseLike<T>, problem: string): Promise<T> {
   return new Promise((resolve, reject) => {
-    const cancelTimer = timers.after(ms, () => endOfTurn().then(() => reject(timeoutError(problem, ms))))
+    const cancelTimer = systemClock.after(ms, () => endOfTurn().then(() => reject(timeoutError(problem, ms))))
     const settleWith =
       <Value>(settle: (value: Value) => void) =>
       (value: Value) => {

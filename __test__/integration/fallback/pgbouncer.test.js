@@ -9,7 +9,7 @@ const { after, before, describe, test } = require('node:test')
 const { countAdvisoryLocks, countWaiters, openPool, openProvider, usePostgres } = require('./postgres')
 const { uniqueKey, QuorumUnavailableError } = require('../../helpers/quorlock')
 const { Server } = require('../../../testbed/server.mjs')
-const { sleep } = require('../../../testbed/wait')
+const { sleep, waitFor } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 
@@ -90,6 +90,29 @@ for (const mode of ['session', 'transaction']) {
       assert.equal(await countWaiters(pool), 0)
       await held.release()
       await waiting
+    })
+
+    test(`a writer waits for readers on a connection of PgBouncer in ${mode} pooling mode`, async (t) => {
+      const { provider: reader, pool } = openProvider(t, pg.url)
+      const held = await reader.acquire(uniqueKey(), 60_000, { shared: true })
+      const waiting = openProvider(t, bouncer.url).provider.withLock(held.key, 60_000, () => {}, { wait: 60_000 })
+
+      await waitFor(async () => (await countWaiters(pool)) === 1)
+      await held.release()
+      await waiting
+    })
+
+    test(`a call for several keys is not starved by its own process behind PgBouncer in ${mode} pooling mode`, async (t) => {
+      const { provider } = openProvider(t, bouncer.url)
+      const keys = [uniqueKey(), uniqueKey(), uniqueKey()]
+      let isOver = false
+      const keepBusy = async (key) => {
+        while (!isOver) await provider.withLock(key, 60_000, () => sleep(20 + 20 * Math.random()), { wait: 60_000 })
+      }
+      const loops = [...keys, ...keys].map(keepBusy)
+
+      await provider.withLock(keys, 60_000, () => {}, { wait: 30_000 }).finally(() => (isOver = true))
+      await Promise.all(loops)
     })
   })
 }

@@ -3,6 +3,8 @@
 // How calls of `quorlock/postgres` wait: for a connection of the pool, inside Postgres, and when they are aborted.
 
 const assert = require('node:assert/strict')
+const { AsyncLocalStorage } = require('node:async_hooks')
+const { once } = require('node:events')
 const { test } = require('node:test')
 const {
   countAdvisoryLocks,
@@ -129,20 +131,70 @@ for (const [holders, options] of [
   })
 }
 
-test('waiters inside Postgres use half of the pool at most, and give it up to calls for free keys', async (t) => {
+test('waiters inside Postgres leave one connection free, and give theirs up to calls for free keys', async (t) => {
   const { provider, pool, rival, observer, waitForWaiters } = setUp(t, {}, { max: 4 })
   const keys = Array.from({ length: 8 }, uniqueKey)
   const held = await rival.acquire(keys, TTL)
   const calls = keys.map((key) => provider.withLock(key, TTL, () => {}, PATIENTLY))
-  await waitForWaiters(2)
+  await waitForWaiters(3)
   await sleep(200)
-  assert.ok((await countWaiters(observer)) <= 2)
+  assert.ok((await countWaiters(observer)) <= 3)
 
   const locks = await Promise.all([1, 2, 3, 4].map(() => provider.tryAcquire(uniqueKey(), TTL)))
   assert.equal(countBusyConnections(pool), 4)
 
   await Promise.all([held, ...locks].map((lock) => lock.release()))
   await Promise.all(calls)
+})
+
+test('a call that has found no room to wait inside Postgres takes the next place, however long its backoff', async (t) => {
+  const { provider, pool, rival, waitForWaiters } = setUp(t, {}, { max: 2 })
+  const [first, second] = await Promise.all([1, 2].map(() => rival.acquire(uniqueKey(), TTL)))
+  const calls = [provider.withLock(first.key, TTL, () => {}, PATIENTLY)]
+  await waitForWaiters(1)
+  calls.push(provider.withLock(second.key, TTL, () => {}, { wait: 600_000, retryDelay: 600_000 }))
+  await once(pool, 'release')
+
+  await first.release()
+  await calls[0]
+  await waitForWaiters(1)
+
+  await second.release()
+  await calls[1]
+})
+
+test('a waiter keeps its place in Postgres for longer than answerTimeout', async (t) => {
+  const { provider, rival, observer, waitForWaiters } = setUp(t, { answerTimeout: 1000 })
+  const held = await rival.acquire(uniqueKey(), TTL)
+  const { outcome } = startCall(provider, held.key)
+  await waitForWaiters(1)
+  const getStart = async () =>
+    (await observer.query('SELECT waitstart FROM pg_locks WHERE NOT granted')).rows[0]?.waitstart
+  const start = await waitFor(getStart)
+
+  await sleep(1500)
+  assert.deepEqual(await getStart(), start)
+
+  await held.release()
+  await (await outcome).release()
+})
+
+test('the oldest waiter keeps its place in Postgres while the pool works off a backlog', async (t) => {
+  const { provider, pool, rival, waitForWaiters } = setUp(t, {}, { max: 2 })
+  const held = await rival.acquire(uniqueKey(), TTL)
+  const { outcome } = startCall(provider, held.key)
+  await waitForWaiters(1)
+  await provider.withLock(uniqueKey(), TTL, () => {})
+
+  // The last calls are no backlog any more, so only those before them are watched.
+  const calls = Array.from({ length: 50 }, () => provider.withLock(uniqueKey(), TTL, () => sleep(10), PATIENTLY))
+  const released = t.mock.fn()
+  pool.on('release', released)
+  await calls[30]
+  assert.ok(released.mock.calls.every(({ arguments: [isBroken] }) => !isBroken))
+
+  await Promise.all([held.release(), ...calls])
+  await (await outcome).release()
 })
 
 test('a waiter inside Postgres is evicted for a call that needs its connection, and still gets its lock', async (t) => {
@@ -202,22 +254,60 @@ test('a wait inside Postgres that ends with the wait or the retryCount of its ca
   assert.equal(connected.mock.callCount(), 0)
 })
 
-test('the next call inherits the place in Postgres of a call that is aborted', async (t) => {
-  const { provider, rival, waitForWaiters } = setUp(t)
-  const held = await rival.acquire(uniqueKey(), TTL, { shared: true })
-  const [first, second, third] = [1, 2, 3].map(() => startCall(provider, held.key))
-  await waitForWaiters(1)
-  const { provider: latecomer } = openProvider(t, pg.url)
-  const late = startCall(latecomer, held.key)
-  await waitForWaiters(2)
+for (const [ending, options, end] of [
+  ['is aborted', {}, (call) => call.abort()],
+  ['times out', { wait: 2000 }, (call) => call.outcome],
+]) {
+  test(`the next call inherits the place in Postgres of a call that ${ending}, whatever its TTL`, async (t) => {
+    const { provider, pool, rival, waitForWaiters } = setUp(t, { maxTtl: 600_000 })
+    let connection
+    pool.on('acquire', (client) => (connection = client))
+    const held = await rival.acquire(uniqueKey(), TTL, { shared: true })
+    const earlier = [1, 2].map(() => startCall(provider, held.key, options))
+    const heir = provider.acquire(held.key, 600_000, PATIENTLY)
+    await waitForWaiters(1)
+    const late = startCall(openProvider(t, pg.url).provider, held.key)
+    await waitForWaiters(2)
+
+    await Promise.all(earlier.map(end))
+    await held.release()
+
+    const lock = await withTimeout(20_000, heir)
+    const text = "SELECT setting::int FROM pg_settings WHERE name = 'idle_in_transaction_session_timeout'"
+    assert.ok((await connection.query(text)).rows[0].setting > 600_000)
+    assert.equal(await lock.release(), 'released')
+    await (await late.outcome).release()
+  })
+}
+
+test('the next call inherits the place in the queue for a connection of a call that is aborted', async (t) => {
+  const { provider } = setUp(t, {}, { max: 1 })
+  const held = await provider.acquire(uniqueKey(), TTL)
+  const key = uniqueKey()
+  const order = []
+  const first = startCall(provider, key)
+  const calls = [uniqueKey(), key].map((one) => provider.withLock(one, TTL, () => order.push(one), PATIENTLY))
+  await sleep(50)
 
   first.abort()
-  second.abort()
-  await held.release()
+  await Promise.all([held.release(), ...calls])
 
-  const lock = await withTimeout(20_000, third.outcome)
-  assert.equal(await lock.release(), 'released')
-  await (await late.outcome).release()
+  assert.equal(order[0], key)
+})
+
+test("the statements of each call run in that call's async context", async (t) => {
+  const { provider, pool } = setUp(t)
+  const request = new AsyncLocalStorage()
+  const contexts = []
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client)
+    client.query = (sql) => contexts.push(request.getStore()) && query(sql)
+  })
+  const key = uniqueKey()
+
+  await Promise.all([1, 2, 3].map((id) => request.run(id, () => provider.withLock(key, TTL, () => {}, PATIENTLY))))
+
+  assert.deepEqual(contexts, [1, 1, 2, 2, 3, 3])
 })
 
 for (const [ending, end] of Object.entries({
@@ -248,22 +338,32 @@ test('a reader does not wait behind the attempt of an aborted writer', async (t)
   assert.equal(await lock.release(), 'released')
 })
 
-for (const shared of [false, true]) {
-  test(`a stream of aborted waiters closes few connections (holders with shared: ${shared})`, async (t) => {
-    const { provider, pool, rival } = setUp(t, {}, { max: 2 })
-    const { key } = await rival.acquire(uniqueKey(), TTL, { shared })
-    let closedCount = 0
-    pool.on('release', (isBroken) => (closedCount += Number(Boolean(isBroken))))
+test('a stream of aborted waiters leaves no more sessions in Postgres than the pool has connections', async (t) => {
+  const { provider, rival, observer } = setUp(t, {}, { max: 2, application_name: 'aborted' })
+  const { key } = await rival.acquire(uniqueKey(), TTL)
 
-    const startedAt = performance.now()
-    for (let i = 0; i < 20; i += 1) {
-      await assert.rejects(provider.acquire(key, TTL, { ...PATIENTLY, signal: AbortSignal.timeout(25) }))
-    }
+  for (let i = 0; i < 20; i += 1) {
+    await assert.rejects(provider.acquire(key, TTL, { ...PATIENTLY, signal: AbortSignal.timeout(25) }))
+    const { rowCount } = await observer.query("SELECT FROM pg_stat_activity WHERE application_name = 'aborted'")
+    assert.ok(rowCount <= 2, `${rowCount} sessions`)
+  }
+})
 
-    const seconds = Math.ceil((performance.now() - startedAt) / 1000)
-    assert.ok(closedCount <= 2 * (seconds + 1), `${closedCount} in ${seconds} s`)
-  })
-}
+test('a call for two Postgres keys lets a caller finish that nests them in either order', async (t) => {
+  const { provider, rival, waitForWaiters } = setUp(t)
+  const keys = [uniqueKey(), uniqueKey()]
+
+  for (const [outer, inner] of [keys, keys.toReversed()]) {
+    const [outerLock, innerLock] = await Promise.all([outer, inner].map((key) => rival.acquire(key, TTL)))
+    const both = provider.withLock(keys, TTL, () => {}, PATIENTLY)
+    await waitForWaiters(1)
+    await innerLock.release()
+    await sleep(20)
+
+    await rival.withLock(inner, TTL, () => {}, { wait: 5000 }) // before the statement would end by itself
+    await Promise.all([outerLock.release(), both])
+  }
+})
 
 test('a writer with no retries left gets a Postgres lock from a reader that releases just after the refusal', async (t) => {
   const { provider, pool, rival } = setUp(t)

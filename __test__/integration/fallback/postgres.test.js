@@ -4,8 +4,9 @@
 // Cases from other projects: IBM/mcp-context-forge#1670, prisma/orm#29719
 
 const assert = require('node:assert/strict')
-const { spawnSync } = require('node:child_process')
+const { execFile, spawnSync } = require('node:child_process')
 const { describe, test } = require('node:test')
+const { promisify } = require('node:util')
 const { freePort } = require('../../../testbed/ports')
 const {
   countAdvisoryLocks,
@@ -142,7 +143,8 @@ test('a Postgres lock call times out when the pool is exhausted, and a connectio
     () => provider.withLock(uniqueKey(), 1000, assert.fail, { wait: 50 }),
   ]) {
     await assert.rejects(call(), (error) => {
-      assert.match(error.detail, /Postgres is unavailable.*the pool had no connection within \d+ ms/)
+      assert.equal(error.message, 'could not lock the key: all connections of the Postgres pool are in use')
+      assert.match(error.detail, /the pool had no connection within \d+ ms/)
       assert.deepEqual(
         error.votes.map(({ node, vote, code }) => [node, vote, code]),
         [['postgres', 'faulted', 'TIMEOUT']],
@@ -496,11 +498,7 @@ test('a writer for several Postgres keys is not starved by readers who take turn
   const keys = [uniqueKey(), uniqueKey(), uniqueKey()]
   const locks = await Promise.all(keys.map((key) => readers.acquire(key, 60_000, SHARED)))
   let isWritten = false
-  const markWritten = ({ attempts }) => {
-    isWritten = true
-    return attempts
-  }
-  const writing = provider.withLock(keys, 20_000, markWritten, { wait: 60_000 })
+  const writing = provider.withLock(keys, 20_000, () => (isWritten = true), { wait: 60_000 })
 
   // Each reader comes back at once, unless the writer has its key or is waiting for it.
   for (let turn = 0; turn < 50 && !isWritten; turn += 1) {
@@ -512,7 +510,7 @@ test('a writer for several Postgres keys is not starved by readers who take turn
   }
 
   assert.equal(isWritten, true)
-  assert.equal(await writing, 2, 'the first attempt finds all keys that have readers')
+  await writing
 })
 
 /** Resolves to the process ids of the sessions that are waiting for an advisory lock, once there are `count` of them. */
@@ -672,6 +670,14 @@ test('acquire() rejects, and the process does not crash, if Postgres closes a co
   assert.ok(cuts > 0)
   proxy.toClient.pass()
   await (await provider.acquire(uniqueKey(), 5000)).release()
+})
+
+test('the mocked timers of node:test neither end nor stall a Postgres lock', async () => {
+  const args = [require.resolve('./fixtures/mocked-timers'), pg.url]
+
+  const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 120_000 })
+
+  assert.equal(stdout, 'ERR_LOCK_CONTENDED released\n')
 })
 
 test('the PostgresLockProvider constructor throws on invalid options', () => {

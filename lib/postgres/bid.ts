@@ -1,0 +1,202 @@
+// A bid is what a provider has under way for some keys: its place in the local queues, and its attempts in Postgres.
+//
+// Exclusive calls that follow each other for the same keys share one bid, and each grant goes to the first of them.
+// So when a call gives up, the next one goes on where it has stopped. That matters in a backlog of calls with a timeout,
+// where the first is always about to give up: if each began anew, none would last long enough to get the lock. Readers do
+// not wait for each other, so each has a bid of its own.
+//
+// A call whose wait is over is *overdue*. Other calls may be ahead of it although nobody holds the key, so it only ends
+// when its own bid, or one ahead, has a finding from within its lifetime. Each attempt ends with one.
+
+import { now } from '../runtime/clock'
+import { Attempts, type AttemptsOwner } from './attempts'
+import type { Connections } from './connections'
+import { type Contender, type KeyQueue, Place } from './local-queues'
+import type { AdvisoryLocks } from './sql'
+import type { Finding, Waiter } from './waiter'
+
+/** What the bids of one provider share. */
+export interface BidContext {
+  readonly connections: Connections
+  readonly answerTimeoutMs: number
+  readonly queuesById: Map<string, KeyQueue<Bid>>
+}
+
+/** Timeouts are rounded up, so a statement that waits until a deadline may be due this much later. */
+const ROUNDING_MS = 2
+
+const HELD_HERE: Finding = { fault: null, isLocal: true, until: Infinity }
+
+export class Bid implements Contender, AttemptsOwner {
+  readonly locks: AdvisoryLocks
+  readonly place: Place<Bid>
+  isHolding = false
+
+  readonly #context: BidContext
+  readonly #onEnd: () => void
+  /** In the order of their arrival. */
+  readonly #waiters = new Set<Waiter>()
+  readonly #overdue = new Set<Waiter>()
+  #latestDeadline = 0
+  /** Null while the bid holds its locks, and until the next call takes over. */
+  #attempts: Attempts | null = null
+  #finding: Finding | null = null
+  #isNew = true
+
+  /** @param onEnd is called when the bid has neither calls nor locks left */
+  constructor(context: BidContext, locks: AdvisoryLocks, onEnd: () => void) {
+    this.#context = context
+    this.locks = locks
+    this.#onEnd = onEnd
+    this.place = new Place(context.queuesById, context.connections.size, this, locks.ids)
+  }
+
+  get shared(): boolean {
+    return this.locks.shared
+  }
+
+  // -- The calls
+
+  get first(): Waiter | undefined {
+    return this.#waiters.values().next().value
+  }
+
+  /** Until when some call may still want the locks. */
+  get deadline(): number {
+    if (this.#overdue.size === this.#waiters.size) return -Infinity
+    return this.#waiters.size === 1 ? (this.first as Waiter).deadline : this.#latestDeadline
+  }
+
+  add(waiter: Waiter): void {
+    const isNew = this.#isNew
+    this.#isNew = false
+    this.#waiters.add(waiter)
+    this.#latestDeadline = Math.max(this.#latestDeadline, waiter.deadline)
+
+    if (isNew) this.#acquire(this.place.blockedId)
+    else new Promise<void>((resolve) => (waiter.startAttempts = resolve)).then(() => this.#acquire(null))
+
+    // A call for free keys needs no timer, since its attempt has timeouts of its own.
+    if (isNew && this.place.queue === null) return
+
+    if (waiter.retry.wait === 0) this.#onDeadline(waiter)
+    else waiter.atDeadline(() => this.#onDeadline(waiter))
+  }
+
+  remove(waiter: Waiter): void {
+    this.#waiters.delete(waiter)
+    this.#overdue.delete(waiter)
+    if (this.#waiters.size > 0 || this.#attempts === null) return
+
+    // A bid that is asking keeps its place until it has left Postgres, where it could refuse the next one.
+    this.#attempts.interrupt()
+    if (this.place.queue !== null) this.#end()
+  }
+
+  // -- The locks
+
+  /** Gets the locks for the first call, or ends the bid if no call is left. */
+  async #acquire(blockedId: string | null): Promise<void> {
+    const { connections, answerTimeoutMs } = this.#context
+    this.#attempts = new Attempts(this, connections, answerTimeoutMs, blockedId)
+
+    await this.#attempts.run(
+      (waiter, transaction) => {
+        this.#attempts = null
+        this.isHolding = true
+        this.place.claim(this.locks.ids)
+        waiter.settle(transaction)
+        this.report(HELD_HERE)
+      },
+      () => this.#end(),
+    )
+  }
+
+  /** Must be called when the transaction of a grant has ended. */
+  onReleased(): void {
+    const next = this.first
+    if (next === undefined) {
+      this.#end()
+      return
+    }
+
+    this.isHolding = false
+    this.#finding = { ...HELD_HERE, until: now() }
+    next.startAttempts?.()
+  }
+
+  hurry(): void {
+    this.#attempts?.hurry()
+  }
+
+  #end(): void {
+    this.#onEnd()
+    this.place.claim([])
+  }
+
+  // -- The verdicts
+
+  /** @param isFinal whether the first call has used up its retries */
+  report(finding: Finding | null, isFinal = false): void {
+    this.#finding = finding
+    if (finding === null) return
+
+    const { first } = this
+    if (first !== undefined && !this.#overdue.has(first)) {
+      if (isFinal || first.deadline <= now()) this.#overdue.add(first)
+      else first.atDeadline(() => this.#onDeadline(first))
+    }
+
+    this.judge()
+    this.place.announce()
+  }
+
+  /** Ends the overdue calls that have a verdict. For the others, it asks for a new finding. */
+  judge(): void {
+    for (const waiter of this.#overdue) this.#judge(waiter)
+  }
+
+  /** Whether another holder is known to be in the call's way. */
+  isBlocked(waiter: Waiter): boolean {
+    return this.#findVerdict(waiter)?.fault === null
+  }
+
+  #onDeadline(waiter: Waiter): void {
+    this.#overdue.add(waiter)
+
+    // A last call sees its attempt out, which saves the connection, and leaves nothing in Postgres once it has ended.
+    const isAlone = this.#waiters.size === 1 && this.place.queue === null
+    if (isAlone && (this.#finding?.until ?? 0) <= waiter.deadline + ROUNDING_MS) this.hurry()
+    else this.#judge(waiter)
+  }
+
+  #judge(waiter: Waiter): void {
+    const verdict = this.#findVerdict(waiter)
+    if (verdict !== undefined) {
+      waiter.settle(verdict)
+      return
+    }
+
+    this.place.watch()
+    for (const bid of this.place.queue?.admitted ?? [this]) bid.hurry()
+  }
+
+  /** A key that is known to be busy is so whatever has gone wrong for another bid. */
+  #findVerdict({ startedAt }: Waiter): Finding | undefined {
+    const { queue } = this.place
+    const bids = queue === null ? [this] : [...queue.admitted].filter((bid) => this.#isHeldUpBy(bid, queue))
+    const findings = bids.flatMap((bid) => bid.#finding ?? []).filter(({ until }) => until >= startedAt)
+
+    return findings.find(({ fault }) => fault === null) ?? findings[0]
+  }
+
+  /** Whether the finding of a bid ahead applies to this one, which for a reader is only so if a writer is in the way. */
+  #isHeldUpBy(ahead: Bid, queue: KeyQueue<Bid>): boolean {
+    if (!this.shared) return true
+
+    // A reader that queues behind holding readers waits either for a writer in between, or for a connection.
+    if (ahead.isHolding) return !ahead.shared || !queue.isCrowded
+    // Readers may have refused a writer, which then only counts if it goes on waiting.
+    return ahead.shared || ahead.deadline > now()
+  }
+}

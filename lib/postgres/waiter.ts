@@ -1,0 +1,87 @@
+// One call that is waiting for its lock in Postgres.
+
+import { MAX_MS } from '../errors/validate'
+import type { LockRequest } from '../options/request'
+import type { RetryPolicy } from '../options/retry'
+import { type AbortSignalLike, getAbortReason, listenForAbort, stopListeningForAbort } from '../runtime/abort-listeners'
+import { now, systemClock } from '../runtime/clock'
+import type { LockKey } from '../types'
+import type { Transaction } from './transaction'
+
+/** What a bid has found out about its keys: that they are busy, or that Postgres cannot be asked. */
+export interface Finding {
+  /** Null if the keys are busy. */
+  readonly fault: Error | null
+  /** Whether the holder is a call of this provider. */
+  readonly isLocal?: boolean
+  /** Until when it is known to be true. It says nothing about a call that began later. */
+  readonly until: number
+}
+
+/** What a call needs from its bid. */
+interface WaiterOwner {
+  remove(waiter: Waiter): void
+}
+
+export class Waiter {
+  readonly key: LockKey
+  readonly ttl: number
+  readonly retry: RetryPolicy
+  readonly startedAt = now()
+  readonly deadline: number
+  /** Resolves with the locks, or with the reason to give up. Rejects if the call is cancelled. */
+  readonly outcome: Promise<Transaction | Finding>
+
+  /** How many attempts were made while the call was the first of its bid. */
+  attempts = 0
+  retriesLeft: number
+  /** Resolving this has the bid's next attempts begin in the async context of this call. */
+  startAttempts: (() => void) | null = null
+  /** Managed by `listenForAbort`. */
+  signal: AbortSignalLike | null = null
+
+  readonly #bid: WaiterOwner
+  readonly #resolvers = Promise.withResolvers<Transaction | Finding>()
+  #lastRetryAt: number | undefined
+  #cancelTimer: (() => void) | undefined
+
+  constructor(bid: WaiterOwner, { key, ttl, signal }: LockRequest, retry: RetryPolicy) {
+    this.#bid = bid
+    this.key = key
+    this.ttl = ttl
+    this.retry = retry
+    this.deadline = this.startedAt + retry.wait
+    this.retriesLeft = retry.retries?.count ?? Infinity
+    this.outcome = this.#resolvers.promise
+
+    if (signal !== null) listenForAbort(signal, this, () => this.cancel(getAbortReason(signal)))
+  }
+
+  /** When a call with a `retryCount` would give up if it polled, and otherwise `Infinity`. It counts from the first read. */
+  get lastRetryAt(): number {
+    this.#lastRetryAt ??= now() + (this.retry.retries?.totalDelay ?? Infinity)
+    return this.#lastRetryAt
+  }
+
+  /** Calls `fn` at the deadline, unless the call has ended by then or has such a timer already. */
+  atDeadline(fn: () => void): void {
+    if (this.deadline === Infinity) return
+    this.#cancelTimer ??= systemClock.after(Math.min(MAX_MS, Math.ceil(this.deadline - now())), fn)
+  }
+
+  settle(outcome: Transaction | Finding): void {
+    this.#resolvers.resolve(outcome)
+    this.#end()
+  }
+
+  cancel(reason: unknown): void {
+    this.#resolvers.reject(reason)
+    this.#end()
+  }
+
+  #end(): void {
+    stopListeningForAbort(this)
+    this.#cancelTimer?.()
+    this.#bid.remove(this)
+  }
+}
