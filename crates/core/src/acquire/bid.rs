@@ -35,7 +35,7 @@ use crate::redlock::tally::FailedRound;
 use crate::slab::SlotId;
 use crate::time::Instant;
 
-/// The rounds of a process for some keys, its place in their remote queues, and its backoff.
+/// The rounds of a process for some keys, and its place in their remote queues.
 ///
 /// Each [`Acquisition`] has exactly one bid, which is empty for as long as the call waits in its local queues. An
 /// inheritance swaps the bids of two calls.
@@ -48,8 +48,6 @@ pub(crate) struct Bid {
     pub(crate) round_number: u32,
     /// What the round in flight has requested, if another call has begun it.
     pub(super) inherited_terms: Option<Terms>,
-    /// How often the bid has polled, which determines its backoff.
-    pub(super) polls: u32,
     /// The keys that the round requests. For a semaphore, this is the key of the chosen permit.
     pub(crate) keys: Keys,
     /// The current round, or the last one.
@@ -84,7 +82,6 @@ impl Bid {
             address: call,
             round_number: 0,
             inherited_terms: None,
-            polls: 0,
             keys: params.keys.clone(),
             round: Round::default(),
             last_call_before_round: CallNumber::default(),
@@ -153,7 +150,8 @@ impl Acquisition {
         log_call!(context.call, &self.params.keys, InheritsBid);
 
         self.contended |= other.contended;
-        self.is_behind_others |= self.is_blocking() && other.waits_for_busy_key(context.common);
+        // What the other call has seen may be from before this one began, but their place in a queue is current.
+        self.is_behind_others |= self.is_blocking() && other.bid.remote.has_position();
         self.is_follower = false;
 
         core::mem::swap(&mut self.bid, &mut other.bid);

@@ -208,6 +208,8 @@ impl Acquisition {
             log_call!(context.call, &self.params.keys, HasNoFreePermit);
             self.contended = true;
             if self.may_retry(context.common) {
+                // Only a call outside the remote queue is woken by a local release. In it, it would also hold others up.
+                self.dequeue_remote(context.common);
                 return Some(self.sleep(context));
             }
 

@@ -76,6 +76,8 @@ struct Entries {
     uses_all_nodes: bool,
     /// What the call's id tells other processes.
     marks: WaiterMarks,
+    /// See [`RemoteWait::on_unusable_offer`].
+    in_doubt_until: Instant,
 }
 
 /// What a node has reported about the call's place in the queue, since the last round. A poll outdates all but `Head`.
@@ -132,6 +134,7 @@ impl RemoteWait {
                 nodes: NodeMask::default(),
                 uses_all_nodes: false,
                 marks: WaiterMarks::default(),
+                in_doubt_until: Instant::ZERO,
             },
             position: Position::Unknown,
             offer: Offer::Awaited,
@@ -408,7 +411,19 @@ impl RemoteWait {
         self.position = if ahead == 0 { Position::Head } else { Position::Behind };
     }
 
-    /// The call has been notified of a permit that it cannot use.
+    /// The call has been notified of a permit that it cannot use, so it dequeues itself. Whoever has notified it will also
+    /// evict it for not taking that permit. Either can remove an entry that the call has made in the meantime, and which
+    /// a node has confirmed.
+    pub(super) fn on_unusable_offer(&mut self, context: &EngineContext) {
+        self.offered_at = context.now();
+        self.entries.in_doubt_until = context.now() + 2 * eviction_timeout(context.nodes());
+    }
+
+    pub(super) fn entry_in_doubt_until(&self) -> Instant {
+        self.entries.in_doubt_until
+    }
+
+    /// The call has been dequeued after such an offer, and sleeps.
     pub(super) fn on_skipped(&mut self) {
         self.position = Position::Skipped;
     }

@@ -120,6 +120,10 @@ impl Acquisition {
         self.bid.was_queued_without_permit = true;
     }
 
+    pub(crate) fn was_queued_without_permit(&self) -> bool {
+        self.bid.was_queued_without_permit
+    }
+
     /// Whether the calls behind this one in a local queue wait for a busy key, and not for the end of a split vote.
     pub(crate) fn waits_for_busy_key(&self, context: &EngineContext) -> bool {
         self.has_seen_demand(context) || !self.lacks_holder(context)

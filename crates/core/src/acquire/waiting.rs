@@ -16,14 +16,15 @@ use crate::time::{Instant, is_due};
 /// A waiter refreshes its entry in a remote queue at least this often, in case the entry has been lost. Each refresh
 /// also renews the queue, which expires after a minute.
 const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// A call that was notified of a permit beyond its limit enqueues itself again after this time.
-const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 
 /// How often a call has tried again.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Retries {
     /// The rounds after the first that no notification caused. A [`RetryLimit`](crate::RetryLimit) counts them.
     unprompted_rounds: u32,
+    /// How often it has polled, which determines its backoff. That is no part of a bid, because an heir may not live as
+    /// long as the backoff of its predecessors.
+    polls: u32,
 }
 
 impl Acquisition {
@@ -77,7 +78,7 @@ impl Acquisition {
             return self.poll_remote_queues(context);
         }
 
-        self.bid.polls = self.bid.polls.saturating_add(1);
+        self.retries.polls = self.retries.polls.saturating_add(1);
         // The hint names a permit that has yet to expire, and another permit may be free sooner.
         self.bid.permits.clear_hint();
         self.retry(context)
@@ -87,7 +88,7 @@ impl Acquisition {
     pub(super) fn take_over_wait(&mut self, context: &mut CallContext<'_>, previous_mode: LockMode) {
         context.common.local_queues.take_over_delegation(context.call, &self.queues);
 
-        // This call's own backoff may be shorter.
+        // This call's own backoff has yet to grow.
         if self.is_asleep() {
             let next_poll = self.next_poll(context);
             self.wake_by(SleepTimer::Poll, next_poll);
@@ -214,7 +215,7 @@ impl Acquisition {
         let delay = if only_refreshes {
             (retry.delay_max * 2).min(QUEUE_REFRESH_INTERVAL)
         } else {
-            retry.backoff(self.bid.polls)
+            retry.backoff(self.retries.polls)
         };
         let mut poll = context.now() + context.random_between(delay / 2, delay).max(MIN_RETRY_DELAY);
 
@@ -327,11 +328,20 @@ impl Acquisition {
     /// The call has been dequeued, because it was notified of a permit that it cannot use. It enqueues itself again
     /// only after a delay, since it would otherwise get the same notification at once.
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
+        self.bid.remote.on_unusable_offer(context.common);
         if self.is_asleep() {
-            self.wake_by(SleepTimer::QueueCheck, context.now() + REENQUEUE_DELAY);
             self.bid.remote.on_skipped();
         }
+        self.refresh_doubtful_entry(context.now());
         NextAction::Wait(self.timer())
+    }
+
+    /// Has a sleeping call enqueue itself again, once its entry is no longer in danger of being removed unnoticed.
+    fn refresh_doubtful_entry(&mut self, now: Instant) {
+        let at = self.bid.remote.entry_in_doubt_until();
+        if now < at {
+            self.wake_by(SleepTimer::QueueCheck, at);
+        }
     }
 
     /// A node has replied to the enqueue request that followed the given round.
@@ -418,6 +428,7 @@ impl Acquisition {
             let backoff = if will_notify { self.check_backoff(context.now()) } else { Duration::ZERO };
             self.wake_by(SleepTimer::QueueCheck, context.now() + delay.max(backoff));
         }
+        self.refresh_doubtful_entry(context.now());
 
         // Unless this process has just passed the key on, the head may be a holder whose lock has expired.
         let granted_at = || context.common.local_queues.time_slice(&self.queues).granted_at.unwrap_or(Instant::ZERO);

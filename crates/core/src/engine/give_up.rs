@@ -31,8 +31,7 @@ impl Engine {
     /// Fails a call that has no current votes of its own to report.
     pub(super) fn give_up(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
-        let is_behind_others =
-            self.find_local_holder(call, acquisition).is_some() || self.is_behind_busy_waiter(call, acquisition);
+        let is_behind_others = self.is_behind_others(call, acquisition);
         if let Some(SlotState::Acquiring(acquisition)) = self.slots.get_mut(call) {
             acquisition.is_behind_others |= is_behind_others;
         }
@@ -45,6 +44,18 @@ impl Engine {
         self.step_acquisition(platform, call, |acquisition, context| {
             acquisition.fail_behind(context.common, blocker, earlier_round)
         });
+    }
+
+    /// Whether other calls of this process show that the call's key is in demand.
+    fn is_behind_others(&self, call: SlotId, acquisition: &Acquisition) -> bool {
+        let local_queues = &self.context.local_queues;
+
+        // This process leaves an eligible call a permit, so its holders prove nothing, and only its delegate can tell.
+        if acquisition.params.mode.is_semaphore() && local_queues.is_eligible(call, &acquisition.queues) {
+            let delegate = local_queues.delegate(&acquisition.queues).and_then(|delegate| self.slots.get(delegate));
+            return matches!(delegate, Some(SlotState::Acquiring(delegate)) if delegate.was_queued_without_permit());
+        }
+        self.find_local_holder(call, acquisition).is_some() || self.is_behind_busy_waiter(call, acquisition)
     }
 
     /// The lease of a call of this process that holds one of the call's keys or permits.

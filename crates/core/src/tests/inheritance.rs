@@ -1,6 +1,6 @@
 //! A call that is cancelled leaves its round and its place in the remote queue to the next call of its process.
 
-use super::fixture::{Fixture, long_wait, ms, multi_key};
+use super::fixture::{Fixture, OTHER_LOCK, long_wait, ms, multi_key, params};
 use super::processes::Processes;
 use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, RetryPolicy, SlotIndex};
 
@@ -127,4 +127,50 @@ fn an_heir_renews_the_intent_lock_for_its_own_wait() {
 
     let remaining = processes.nodes[0].remaining(processes.fixtures[0].now, "k:quorlock:intent");
     assert!(remaining > Some(ms(3000)), "{remaining:?}");
+}
+
+#[test]
+fn an_heir_does_not_report_a_holder_from_before_it_began() {
+    let mut fixture = Fixture::new(3);
+    let expiry = fixture.now + ms(60_000);
+    fixture.nodes.iter_mut().for_each(|node| node.set("k", OTHER_LOCK, expiry));
+    let first = fixture.acquire(params("k", ms(5000)));
+    fixture.settle();
+
+    // The refusals of the next round are on their way when the key is freed.
+    fixture.advance(ms(50));
+    let mut refusals = Vec::new();
+    for node in 0..3 {
+        for request in fixture.take_requests(node) {
+            refusals.push(EngineInput::Reply { node, envelope: fixture.nodes[node].execute(fixture.now, &request) });
+        }
+        fixture.nodes[node].delete("k");
+    }
+    let heir = fixture.acquire(AcquireParams { retry: RetryPolicy::new(ms(50), ms(50), ms(1000)), ..long_wait("k") });
+    fixture.step(EngineInput::Cancel { slot: first });
+    fixture.advance(ms(150));
+    refusals.into_iter().for_each(|refusal| fixture.step(refusal));
+
+    assert_eq!(fixture.run_until_event(heir, ms(1000)), GRANTED);
+}
+
+#[test]
+fn an_heir_that_polls_begins_with_its_own_backoff() {
+    let mut processes = Processes::with_pubsub(2, false);
+    processes.acquire(0, with_ttl(60_000));
+    let holder = processes.take_only_grant();
+    let first = processes.acquire(1, params("k", ms(5000)));
+
+    // The first call has just polled, and would not do so again for half a second.
+    processes.advance(ms(2000));
+    processes.acquire_count = 0;
+    while processes.acquire_count == 0 {
+        processes.advance(ms(1));
+    }
+    processes.release(holder);
+    let heir = processes.acquire(1, params("k", ms(5000)));
+    processes.on(1, |fixture| fixture.step(EngineInput::Cancel { slot: first }));
+
+    processes.advance(ms(51));
+    assert_eq!(processes.take_grants(), [(1, heir)]);
 }

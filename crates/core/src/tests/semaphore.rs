@@ -3,6 +3,7 @@
 use core::assert_matches;
 
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params, single_attempt};
+use super::processes::Processes;
 use crate::{
     AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, SlotIndex,
 };
@@ -288,4 +289,59 @@ fn a_polling_waiter_finds_the_only_free_permit_with_its_next_poll() {
         fixture.nodes.iter_mut().for_each(|node| node.delete(&key(free)));
         assert_eq!(fixture.run_until_event(slot, ms(1000)), ClientEventKind::Granted);
     }
+}
+
+#[test]
+fn a_waiter_whose_permits_its_own_process_uses_is_woken_by_a_local_release() {
+    let mut processes = Processes::new(2);
+    processes.acquire(1, semaphore(1));
+    let local_holder = processes.take_only_grant();
+    processes.acquire(0, semaphore(2));
+    let (_, remote_holder) = processes.take_only_grant();
+    let waiter = processes.acquire(1, semaphore(2));
+
+    // A try-lock reserves the free permit just before the waiter is notified of it.
+    processes.on(0, |fixture| {
+        fixture.step(EngineInput::Release { slot: remote_holder });
+        fixture.settle();
+    });
+    processes.on(1, |fixture| {
+        fixture.acquire(semaphore_no_wait(2));
+        for node in 0..3 {
+            for (waiter, key) in fixture.nodes[node].take_notifications() {
+                fixture.step(EngineInput::Notified { node, notification: Notification { waiter, key } });
+            }
+        }
+    });
+    processes.settle();
+    processes.take_only_grant();
+
+    // The time slice is over, and no notification arrives, as if the waiter had been evicted for its silence.
+    processes.advance(ms(60));
+    let events = processes.on(1, |fixture| {
+        fixture.step(EngineInput::Release { slot: local_holder.1 });
+        fixture.settle();
+        fixture.drain_events()
+    });
+    assert!(events.contains(&(waiter, ClientEventKind::Granted)), "{events:?}");
+}
+
+#[test]
+fn a_waiter_that_is_offered_a_permit_beyond_its_limit_stays_in_the_queue() {
+    let mut processes = Processes::new(3);
+    let holders = [(); 2].map(|()| {
+        processes.acquire(0, semaphore(2));
+        processes.take_only_grant()
+    });
+    let waiter = processes.acquire(1, semaphore(2));
+    processes.advance(ms(1200));
+
+    // The process with the larger limit notifies the waiter of its own permit, and later evicts it for not taking that.
+    processes.acquire(2, semaphore_no_wait(3));
+    let other = processes.take_only_grant();
+    processes.release(other);
+    processes.advance(ms(100));
+
+    processes.release(holders[0]);
+    assert_eq!(processes.take_grants(), [(1, waiter)]);
 }
