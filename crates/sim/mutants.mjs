@@ -849,6 +849,19 @@ export const mutants = {
     'Each waiter for a semaphore enters the remote queue and polls it, instead of following a delegate.',
     ['queue/local/delegation.rs', '!handle.mode.is_exclusive()', 'handle.mode.is_shared()'],
   ],
+  OneHolderFillsSemaphore: [
+    'A waiter takes any holder in its own process for proof that all permits are held.',
+    ['engine/give_up.rs', 'local_queues.is_eligible(call, &acquisition.queues)', 'false'],
+  ],
+  EvictedWaiterSleepsOn: [
+    'A waiter that was offered a permit beyond its limit enqueues itself again before it is evicted for not taking it.',
+    ['acquire/remote_wait.rs', '2 * eviction_timeout(context.nodes())', 'eviction_timeout(context.nodes()) / 2'],
+    ['acquire/remote_wait.rs', 'self.offered_at.max(self.waiting_since)', 'self.waiting_since'],
+  ],
+  HeirKeepsBackoff: [
+    'A call that inherits a bid goes on with the backoff of its predecessors.',
+    ['acquire/bid.rs', 'self.contended |= other.contended;', 'self.contended |= other.contended; self.retries = other.retries;'],
+  ],
 }
 
 /** The mutants that random histories expose too rarely, each with a part of the name of the core's test that catches it. */

@@ -89,7 +89,8 @@ pub(crate) const RULES: &[Rule] = &[
         "busy_is_true",
         "A call is told that its key is busy only if, during that call, its process has held the key, a quorum has \
          named the holder, or a lock has outlasted a round during a fault. For a semaphore, that goes for every \
-         permit. For a reader, a waiting writer counts too, but no other reader. A waiter that is no try-lock may also go by a queue.",
+         permit. For a reader, a waiting writer counts too, but no other reader. A waiter that is no try-lock may \
+         also go by a queue, but not if half of a semaphore is free.",
     ),
     service(
         "no_jam",
@@ -131,7 +132,8 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     service(
         "starvation",
-        "Even with faults, a waiting process is overtaken for a contended key at most 14 times per other process.",
+        "Even with faults, a waiting process is overtaken for a contended key at most 14 times per other process. A \
+         call for several keys may first lose two rounds to a process that is cut off from a node.",
     ),
     service(
         "succession",
@@ -168,8 +170,8 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     service(
         "crowd_is_served",
-        "A free key is granted within 40 round trips while calls keep arriving, even if each is cancelled at the same \
-         age.",
+        "A free key is granted within 20 round trips while calls keep arriving, even if each is cancelled at the same \
+         age. Readers among writers may take 50. Calls that have to poll get it before they are cancelled.",
     ),
     service(
         "bounded_cost",

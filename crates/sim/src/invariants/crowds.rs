@@ -1,13 +1,14 @@
 //! The invariants `crowd_is_served` and `bounded_cost`, which are checked at the end of a history with a [`Crowd`].
 
-use crate::clock::{MS, Time};
+use crate::clock::Time;
 use crate::plan::Crowd;
 use crate::simulation::Simulation;
 
-const MAX_ROUND_TRIPS_BETWEEN_GRANTS: Time = 40;
+/// Such a crowd goes on for a hundred round trips, and is normally served every few of them.
+const MAX_ROUND_TRIPS_BETWEEN_GRANTS: Time = 20;
 /// A round can end under a call that wants another mode, and is then repeated. That happens to every other round of a
 /// crowd of readers and writers, so its limit has to allow for a longer run of bad luck.
-const MAX_ROUND_TRIPS_WITH_MIXED_MODES: Time = 65;
+const MAX_ROUND_TRIPS_WITH_MIXED_MODES: Time = 50;
 
 /// The limit of `bounded_cost` has a part for the rounds and the release, and one for the polls of each process.
 const MAX_REQUESTS_PER_GRANT: u64 = 20;
@@ -16,15 +17,15 @@ const MAX_REQUESTS_PER_GRANT_AND_PROCESS: u64 = 2;
 impl Simulation {
     pub(crate) fn check_crowd(&mut self) {
         match self.plan.crowd {
-            Some(Crowd::Impatient { from }) => self.check_crowd_is_served(from),
+            Some(Crowd::Impatient { from, round_trip }) => self.check_crowd_is_served(from, round_trip),
+            Some(Crowd::Polling { from }) => self.check_each_call_is_served(from),
             Some(Crowd::Backlog) => self.check_bounded_cost(),
-            None => {}
+            Some(Crowd::HalfEmpty) | None => {}
         }
     }
 
     /// Counts the calls that arrive between two grants, so that a plan does not fail just because it has been shrunk.
-    fn check_crowd_is_served(&mut self, from: Time) {
-        let round_trip = self.plan.latency.round_trip_ms() * MS;
+    fn check_crowd_is_served(&mut self, from: Time, round_trip: Time) {
         let crowd = || self.calls.all.iter().filter(|call| !call.is_probe);
 
         let mut grants: Vec<Time> = crowd().filter_map(|call| Some(call.started_at + call.waited?)).collect();
@@ -40,6 +41,12 @@ impl Simulation {
         let is_mixed = crowd().any(|call| call.op.mode.is_shared()) && crowd().any(|call| !call.op.mode.is_shared());
         if longest > if is_mixed { MAX_ROUND_TRIPS_WITH_MIXED_MODES } else { MAX_ROUND_TRIPS_BETWEEN_GRANTS } {
             self.violate("crowd_is_served", format!("calls have arrived for {longest} round trips without a grant"));
+        }
+    }
+
+    fn check_each_call_is_served(&mut self, from: Time) {
+        if let Some(index) = self.calls.all.iter().position(|call| call.started_at >= from && call.waited.is_none()) {
+            self.violate("crowd_is_served", format!("call {index} gets no lock, although its key is free all along"));
         }
     }
 

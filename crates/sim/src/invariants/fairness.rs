@@ -7,7 +7,7 @@ use quorlock_core::key_layout::INTENT_SUFFIX;
 
 use super::key_indices;
 use crate::clock::{MS, Time};
-use crate::plan::{FaultKind, Trigger};
+use crate::plan::{Fault, FaultKind, Trigger};
 use crate::simulation::Simulation;
 use crate::world::call::{Call, KEYS, permit_key};
 use crate::world::link::Link;
@@ -20,6 +20,8 @@ const FIRST_HOLDER_EXTRA_OVERTAKES: u32 = 16;
 /// For `starvation`: how often each other process may overtake a waiting process when there are faults, overlapping
 /// sets of keys, shared locks or semaphores.
 const MAX_OVERTAKES_PER_PROCESS: u32 = 14;
+/// How many more rounds than other calls one for several keys loses before it suspects that there are several queues.
+const EXPECTED_LOST_RACES: Time = 2;
 /// A notified waiter has this long to acquire the lock, or four round trips if that is longer.
 const MIN_EVICTION_TIMEOUT: Time = 25 * MS;
 /// For how long a process with a blocked event loop may retain a grant that it has not accepted.
@@ -55,8 +57,9 @@ impl Simulation {
             for mask in self.calls.key_masks.clone().into_iter().filter(|mask| mask & key_mask != 0) {
                 // Later calls, such as the final probes, may be waiting for their own process and not for the others.
                 let first_waiter = self.waiters().find(|call| call.op.process == rival);
-                let is_overtaken =
-                    !is_excused && first_waiter.is_some_and(|call| call.op.keys == mask && !call.is_probe);
+                let is_overtaken = !is_excused
+                    && first_waiter
+                        .is_some_and(|call| call.op.keys == mask && !call.is_probe && !self.is_losing_races(call));
 
                 let counter = &mut self.processes[rival].overtake_counts[usize::from(mask)];
                 *counter = if is_overtaken { *counter + 1 } else { 0 };
@@ -66,6 +69,18 @@ impl Simulation {
                 }
             }
         }
+    }
+
+    /// Whether a call for several keys may still be in the rounds that it loses before it enters the queues of all nodes.
+    /// It needs those to meet a holder that is cut off from the node with its queue.
+    fn is_losing_races(&self, call: &Call) -> bool {
+        let is_cut_off = |fault: &Fault| matches!(fault.kind, FaultKind::Partition { .. });
+        let last_grant_at = self.processes[call.op.process].time_slices.values().map(|slice| slice.released_at).max();
+        let began = call.started_at.max(last_grant_at.unwrap_or(0));
+
+        // Each takes one round trip for the round, and one for the offer of the queue.
+        let duration = EXPECTED_LOST_RACES * 2 * self.plan.latency.round_trip_ms() * MS;
+        call.op.keys.count_ones() > 1 && self.plan.faults.iter().any(is_cut_off) && self.now < began + duration
     }
 
     /// Whether the queue cannot be fair at the moment. A paused or stalled process may hold one of the keys, and it
@@ -117,7 +132,7 @@ impl Simulation {
         let stalled_count = self.processes.iter().filter(|process| process.is_stalled).count() as Time;
         let is_overdue = self.now.saturating_sub(self.unheld_since) > (1 + stalled_count) * MAX_UNACCEPTED_GRANT;
         if is_overdue && self.plan.faults.iter().all(|fault| matches!(fault.kind, FaultKind::Stall { .. })) {
-            self.violate("succession", "calls wait for a blocked event loop".to_owned());
+            self.violate("succession", "calls have waited for too long while no call holds a lock".to_owned());
         }
     }
 

@@ -14,7 +14,7 @@ pub(crate) struct TimeSlice {
     id: LockId,
     started_at: Time,
     /// When the latest holder released the lock, which is when the engine decided whether to hand it over.
-    released_at: Time,
+    pub(super) released_at: Time,
     /// The lock was granted for a ticket, and so must not be handed over at all.
     is_redeemed: bool,
 }

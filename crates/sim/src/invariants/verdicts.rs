@@ -11,6 +11,7 @@ use quorlock_core::{
 
 use super::key_indices;
 use crate::clock::{SECOND, Time};
+use crate::plan::Crowd;
 use crate::simulation::Simulation;
 use crate::world::call::{Call, CallState, KEYS, permit_key};
 
@@ -100,6 +101,8 @@ impl Simulation {
 
         if failure == AcquireFailure::Contended && !self.may_be_told_busy(call, report) {
             self.violate("busy_is_true", format!("call {index} is told that its key is busy, but has seen no holder"));
+        } else if failure == AcquireFailure::Contended && matches!(self.plan.crowd, Some(Crowd::HalfEmpty)) {
+            self.violate("busy_is_true", format!("call {index} is told that a half-empty semaphore is full"));
         } else if failure != AcquireFailure::Contended && self.plan.is_stream {
             self.violate("no_jam", format!("call {index} of a stream of try-locks fails with {failure:?}"));
         }
@@ -126,15 +129,25 @@ impl Simulation {
         key_indices(call.op.keys).any(|key| (0..call.op.mode.permit_count()).all(|permit| was_held(key, permit)))
     }
 
-    /// When the bid of a call has begun at the earliest. It may have inherited that of a cancelled call, and with it a
-    /// place in a remote queue.
+    /// When the bid of a call has begun at the earliest. It may have inherited a place in a remote queue from a call that
+    /// was cancelled, or was handed a permit, and that call from another.
     fn earliest_bid(&self, call: &Call) -> Time {
-        let is_predecessor = |other: &&Call| {
-            let is_for_same_keys = other.op.process == call.op.process && other.op.keys == call.op.keys;
-            let has_ended_during_call = (call.started_at..=self.now).contains(&other.ended_at);
-            is_for_same_keys && other.order != 0 && other.op.cancel.is_some() && has_ended_during_call
+        let left_bid_at = |other: &Call| {
+            let granted_at =
+                other.waited.filter(|_| other.op.mode.is_semaphore()).map(|waited| other.started_at + waited);
+            other.cancelled_at.or(granted_at)
         };
-        self.calls.all.iter().filter(is_predecessor).map(|other| other.started_at).fold(call.started_at, Time::min)
+        let is_earlier = |other: &&Call| {
+            other.op.process == call.op.process
+                && other.op.keys == call.op.keys
+                && (1..call.order).contains(&other.order)
+        };
+
+        let mut earlier: Vec<&Call> = self.calls.all.iter().filter(is_earlier).collect();
+        earlier.sort_by_key(|other| std::cmp::Reverse(other.order));
+        let inherit =
+            |began: Time, other: &Call| if left_bid_at(other) >= Some(began) { other.started_at } else { began };
+        earlier.into_iter().fold(call.started_at, inherit)
     }
 
     /// Whether a writer has waited for the key during the call: with an intent lock, or in the call's own process.

@@ -184,13 +184,18 @@ pub(crate) struct MinorityOutage {
     pub(crate) are_frozen: bool,
 }
 
-/// Far more calls than a key can serve, on healthy servers.
+/// Many calls for one key, on healthy servers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Crowd {
     /// Calls keep arriving, and each is cancelled at the same age. The key is free of other holders `from` this time on.
-    Impatient { from: Time },
-    /// All calls wait until they are served.
+    /// Healing brings the zones together, so the plan no longer knows their `round_trip` in the end.
+    Impatient { from: Time, round_trip: Time },
+    /// Like [`Self::Impatient`], but so few calls arrive that each has time for several polls of its own.
+    Polling { from: Time },
+    /// Far more calls than the key can serve at once wait until they are served.
     Backlog,
+    /// The calls have a short wait, and never want more than half of a semaphore's permits.
+    HalfEmpty,
 }
 
 /// Two processes that make the same calls `from` this time on, and of which only the old one has lived through a fault.

@@ -7,7 +7,7 @@ use quorlock_core::{CallKind, Config, LockMode, Overtime, RetryPolicy};
 use super::verdicts::use_zones;
 use super::young_servers::acquire_for;
 use super::{acquire, partition, restart, synchronize_clocks, use_long_quarantine};
-use crate::clock::{MS, SECOND};
+use crate::clock::{MS, SECOND, Time};
 use crate::plan::{Cancel, Crowd, Fault, FaultKind, Op, PLAIN_OVERTIME, Plan};
 use crate::rng::Rng;
 
@@ -61,8 +61,8 @@ pub(super) fn cancel_at_same_age(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<O
     use_healthy_zones(rng, plan, process_count + 1);
 
     let round_trip = plan.latency.round_trip_ms() * MS;
-    let (age, held_for, length) = (6 * round_trip, 10 * round_trip, 60 * round_trip);
-    plan.crowd = Some(Crowd::Impatient { from: SECOND + held_for });
+    let (age, held_for, length) = (6 * round_trip, 10 * round_trip, 110 * round_trip);
+    plan.crowd = Some(Crowd::Impatient { from: SECOND + held_for, round_trip });
     plan.heal_at = 2 * SECOND + length;
 
     let (exclusive, shared, permit) = (LockMode::Exclusive, LockMode::Shared, LockMode::Semaphore(2));
@@ -74,7 +74,7 @@ pub(super) fn cancel_at_same_age(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<O
 
     let holder = Op {
         keys,
-        mode: modes[0].max(exclusive),
+        mode: if modes[0] == shared { exclusive } else { modes[0] },
         ..acquire_for(plan, process_count, SECOND - 50 * MS, 5 * SECOND, held_for + 50 * MS)
     };
     *ops = vec![holder; modes[0].permit_count()];
@@ -85,6 +85,67 @@ pub(super) fn cancel_at_same_age(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<O
             ops.push(Op { keys, mode: rng.pick(&modes), renew: true, cancel: Some(Cancel::After(age)), ..call });
         }
     }
+}
+
+/// The waiters have to poll, and each is cancelled at the same age. A holder of another process keeps the key for long
+/// enough for a backoff to outgrow that age.
+pub(super) fn cancel_polling_calls(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    use_healthy_zones(rng, plan, 2);
+    plan.can_notify = false;
+
+    let (interval, held_for) = (200 * MS, rng.between(3 * SECOND, 4 * SECOND));
+    let free_at = SECOND + held_for + 100 * MS;
+    plan.crowd = Some(Crowd::Polling { from: free_at });
+    plan.heal_at = free_at + 3 * SECOND;
+
+    *ops = vec![acquire_for(plan, 1, SECOND - 50 * MS, 5 * SECOND, held_for)];
+    for at in (SECOND..free_at + 2 * SECOND).step_by(interval as usize) {
+        let call = acquire_for(plan, 0, at, 5 * SECOND, MS);
+        ops.push(Op { retry: default_retry(25 * SECOND), cancel: Some(Cancel::After(2 * interval)), ..call });
+    }
+}
+
+/// Waves of calls with a short wait use up to three eighths of a semaphore. Some of them choose a permit that is taken, and
+/// their process waits for a remote queue to name another.
+pub(super) fn use_half_of_semaphore(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    use_healthy_zones(rng, plan, 3);
+    plan.crowd = Some(Crowd::HalfEmpty);
+    plan.heal_at = 5 * SECOND;
+
+    let round_trip = plan.latency.round_trip_ms() * MS;
+    let draw_call = |index: u64| {
+        let at = SECOND + index / 12 * 10 * round_trip + rng.below(2 * round_trip);
+        let retry = default_retry(rng.between(round_trip, 3 * round_trip));
+        let call = acquire_for(plan, rng.index(3), at, 5 * SECOND, 10 * round_trip);
+        Op { mode: LockMode::Semaphore(64), retry, ..call }
+    };
+    *ops = (0..48).map(draw_call).collect();
+}
+
+/// Calls disagree about a key's limit, as while it changes, and many of them give up. Its first holders last for so long
+/// that the waiters rarely check their queue, so nothing hides a wake-up that is lost.
+pub(super) fn mix_limits(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
+    use_healthy_zones(rng, plan, 3);
+    plan.latency.between_zones_us = [0; 3];
+    plan.is_contended = true;
+    plan.heal_at = 6 * SECOND;
+
+    let draw_mode = |rng: &mut Rng| LockMode::from_limit(rng.pick(&[1, 2, 2, 4]));
+    let (mode, lead) = (draw_mode(rng), 1200 * MS);
+    let draw_holder = |_| Op { mode, ..acquire_for(plan, rng.index(3), SECOND, 8 * SECOND, lead) };
+    *ops = (0..mode.permit_count()).map(draw_holder).collect();
+
+    for _ in 0..18 {
+        let at = SECOND + rng.below(lead + 150 * MS);
+        let call = acquire_for(plan, rng.pick(&[0, 0, 1, 2]), at, 8 * SECOND, rng.pick(&[0, 5, 20, 60]) * MS);
+        let retry = default_retry(rng.pick(&[15_000, 15_000, 15_000, 15_000, 15_000, 30, 0]) * MS);
+        let cancel = rng.percent(50).then(|| Cancel::After(rng.pick(&[1, 3, 10, 30, 80, 200]) * MS));
+        ops.push(Op { mode: draw_mode(rng), retry, cancel, ..call });
+    }
+}
+
+fn default_retry(wait: Time) -> RetryPolicy {
+    RetryPolicy::new(Duration::from_nanos(wait), Duration::from_millis(50), Duration::from_secs(1))
 }
 
 /// Each process has many times more calls than a semaphore has permits, and each call outlasts a time slice.

@@ -31,7 +31,7 @@ use crate::rng::Rng;
 /// Turns some of the eligible plans into a scenario, and leaves the rest unchanged.
 pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
     let choice = rng.below(100);
-    if choice >= 90 || !is_eligible(plan) {
+    if choice >= 92 || !is_eligible(plan) {
         return;
     }
 
@@ -91,6 +91,9 @@ pub(super) fn pick_scenario(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec<Op>) {
         88 => verdicts::try_lock_on_minority(rng, plan, ops, servers),
         89 if rng.percent(50) => crowds::cancel_at_same_age(rng, plan, ops),
         89 => crowds::work_off_backlog(rng, plan, ops),
+        90 if rng.percent(50) => crowds::cancel_polling_calls(rng, plan, ops),
+        90 => crowds::use_half_of_semaphore(rng, plan, ops),
+        91 => crowds::mix_limits(rng, plan, ops),
         _ => plan.is_scenario = false,
     }
 }

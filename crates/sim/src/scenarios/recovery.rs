@@ -34,8 +34,9 @@ pub(super) fn lengthen_round_trips(rng: &mut Rng, plan: &mut Plan, ops: &mut Vec
         plan.faults.push(Fault::at(CHANGE_AT, FaultKind::Lag { server, delay, duration: plan.heal_at }));
     }
 
-    // The shorter ttl leaves a round only half of the node timeout.
-    let ttl = Duration::from_millis(rng.pick(&[500, 5000]));
+    // The shorter ttl leaves a round only a fraction of the node timeout. It keeps off a documented limit: a busy process
+    // adapts slowly if replies take about an eighth of the ttl.
+    let ttl = Duration::from_nanos(rng.pick(&[10 * delay, 5 * SECOND]));
     let call = |process, at| Op { mode: LockMode::Shared, ttl, ..acquire(plan, process, at, 0) };
     let steady_calls = |process, from| {
         let interval = 2 * delay as usize / (3 * window);

@@ -66,6 +66,7 @@ pub(crate) struct Call {
     pub(crate) local_started_at: Instant,
     /// When the call ended, or `Time::MAX` if it has not.
     pub(crate) ended_at: Time,
+    pub(crate) cancelled_at: Option<Time>,
     /// Whether the engine knew that it could grant no locks when the call started.
     pub(crate) was_outage_known: bool,
     /// Whether the call has left the queues, and has tried on for lack of a verdict.
@@ -147,6 +148,7 @@ impl Calls {
             started_at: 0,
             local_started_at: Instant::ZERO,
             ended_at: Time::MAX,
+            cancelled_at: None,
             was_outage_known: false,
             has_had_overtime: false,
             waited: None,

@@ -70,6 +70,7 @@ impl Simulation {
             return;
         }
         call.state = CallState::Cancelling;
+        call.cancelled_at = Some(self.now);
         let process = call.op.process;
         let slot = call.slot;
 
