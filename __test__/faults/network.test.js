@@ -38,21 +38,25 @@ describeNetworkFault('replies are held back', ({ proxy }) => proxy.toClient.hold
 
 describe('the network is slow', SIDE_BY_SIDE, () => {
   test('locking works on a network that delivers one byte at a time, and lock.remaining accounts for the delay', async (t) => {
-    const { redlock, nodes, changes } = await setUp(t)
+    // A script takes thousands of turns of the event loop to arrive, so no fixed timeout is patient enough for it.
+    const { redlock, nodes, changes } = await setUp(t, { options: { nodeTimeout: 600_000 } })
     for (const { proxy } of nodes) {
       proxy.toServer.slice(1)
       proxy.toClient.slice(1)
     }
     for (let i = 0; i < 20; i++) {
       const received = nodes.map(({ proxy }) => proxy.received)
-      const asking = redlock.acquire(uniqueKey(), 5000, { wait: 20_000 })
+      const asking = redlock.acquire(uniqueKey(), 60_000, { wait: 120_000 })
       const isSent = () => nodes.every(({ proxy }, node) => proxy.received > received[node])
       await waitFor(isSent, { every: 1, what: 'the request has been sent' })
       const since = performance.now()
       const lock = await asking
       const ms = performance.now() - since
-      assert.ok(lock.attempts > 1 || lock.remaining <= 5000 - ms, `${lock.remaining} ms are left after ${ms} ms`)
-      await lock.extend(5000)
+      assert.ok(
+        lock.attempts > 1 || lock.remaining <= 60_000 * 0.99 - ms,
+        `${lock.remaining} ms are left after ${ms} ms`,
+      )
+      await lock.extend()
       assert.equal(await lock.release(), 'released')
     }
     assert.deepEqual(changes, [])

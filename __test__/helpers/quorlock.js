@@ -81,21 +81,20 @@ async function connectAllNodes(t, nodes, options = {}) {
   return redlock
 }
 
-const LEFTOVER_KEYS_SCRIPT = `
-  local left = {}
-  for _, key in ipairs(redis.call('KEYS', ARGV[1])) do
-    local is_record = string.find(key, ':quorlock:token$') or string.find(key, ':quorlock:nodes$') or string.find(key, ':quorlock:queue$')
-      or string.find(key, ':quorlock:granting$') or string.find(key, ':quorlock:ticket$')
-    if not is_record or redis.call('PTTL', key) < 0 then left[#left + 1] = key end
-  end
-  return left
-`
+const RECORD_SUFFIX = /:quorlock:(token|nodes|queue|granting|ticket)$/
 
 /**
  * Lists the server's keys that match `pattern`. Fences, queues, grant markers, the expiry of tickets and the membership
  * are meant to outlive a lock, so they are ignored as long as they have a TTL.
+ *
+ * This is no script, because thousands of long keys that are much alike keep Lua busy for many seconds.
  */
-const getLeftoverKeys = (server, pattern = '*') => server.command('EVAL', LEFTOVER_KEYS_SCRIPT, 0, pattern)
+async function getLeftoverKeys(server, pattern = '*') {
+  const keys = await server.command('KEYS', pattern)
+  const isLeft = async (key) => !RECORD_SUFFIX.test(key) || (await server.command('PTTL', key)) === -1
+  const verdicts = await Promise.all(keys.map(isLeft))
+  return keys.filter((_, index) => verdicts[index])
+}
 
 /** Resolves with true if getLeftoverKeys() finds nothing on any server. */
 const hasNoLeftoverKeys = async (servers) =>

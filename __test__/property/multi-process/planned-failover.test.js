@@ -9,7 +9,7 @@ const assert = require('node:assert/strict')
 const { GROUP, findSlotOwner, startSentinels, startSharded } = require('../../helpers/topologies')
 const { isBeforeRedis7 } = require('../../../testbed/redis-server')
 const { sleep, waitFor } = require('../../../testbed/wait')
-const { getLongestGap, startLoad } = require('./continuous-load')
+const { getLongestGap, startLoad, TTL } = require('./continuous-load')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 
 const FAILOVERS = Number(process.env.QUORLOCK_FAILOVERS ?? 1)
@@ -17,8 +17,12 @@ const FAILOVERS = Number(process.env.QUORLOCK_FAILOVERS ?? 1)
 const STALE_MS = 6000
 const LONG_DEADLINE = { deadline: 120_000, every: 50 }
 
-/** Lets processes lock with these options while `failOver` runs several times. */
-async function lockThroughFailovers(t, options, failOver) {
+/**
+ * Lets processes lock with these options while `failOver` runs several times.
+ *
+ * @param {boolean} [dropsWrites] whether the next primary may lack the last writes, and so have a stale key
+ */
+async function lockThroughFailovers(t, options, failOver, dropsWrites = false) {
   const load = await startLoad(t, options, (name) => [
     // All processes want these keys, so a stale one would belong to any of them.
     ...[5, 50, 500].map((ms) => ({ key: `contended-${ms}`, maxMs: 2 * ms })),
@@ -37,8 +41,9 @@ async function lockThroughFailovers(t, options, failOver) {
   const gap = getLongestGap(holds)
   t.diagnostic(`${FAILOVERS} failovers, ${holds.length} holds; a key had no holder for at most ${Math.round(gap)} ms`)
   assert.deepEqual(faults, [])
-  assert.deepEqual(losses, [])
-  assert.ok(gap < STALE_MS, `a key was blocked for ${gap} ms`)
+  if (dropsWrites) assert.ok(losses.length >= holds.filter(({ lost }) => lost).length, 'every loss is reported')
+  else assert.deepEqual(losses, [])
+  assert.ok(gap < STALE_MS + (dropsWrites ? TTL : 0), `a key was blocked for ${gap} ms`)
 }
 
 const isPrimary = async (server) => (await server.command('ROLE'))[0] === 'master'
@@ -71,9 +76,13 @@ describe('planned failovers', SIDE_BY_SIDE, () => {
     })
   })
 
-  // With TAKEOVER, the replica does not wait until it has all that the primary has done.
-  for (const mode of [[], ['TAKEOVER']]) {
-    test(`no lock is lost, held twice or left blocked when ${['CLUSTER FAILOVER', ...mode].join(' ')} runs under load`, async (t) => {
+  // With TAKEOVER, the replica does not wait until it has all that the primary has done. A stale key can then cost a
+  // holder its lock, as the guarantees admit.
+  for (const [mode, promise] of [
+    [[], 'no lock is lost, held twice or left blocked'],
+    [['TAKEOVER'], 'no lock is held twice, lost unreported or blocked beyond its TTL'],
+  ]) {
+    test(`${promise} when ${['CLUSTER FAILOVER', ...mode].join(' ')} runs under load`, async (t) => {
       const { servers } = await startSharded(t)
       const keyPrefix = '{locks}:'
       const owner = await findSlotOwner(servers, keyPrefix)
@@ -86,14 +95,15 @@ describe('planned failovers', SIDE_BY_SIDE, () => {
       // Redis 6 leaves a write that arrives during the failover unanswered for 10 s, so the client's timeout ends the gap.
       const timeouts = isBeforeRedis7() ? { nodeTimeout: 1000 } : {}
 
-      await lockThroughFailovers(t, { nodes: servers[0].url, keyPrefix, ...timeouts }, async () => {
+      const failOver = async () => {
         const [, next] = pair
         if (FAILOVERS > 1) await sleep(3000)
         await waitFor(() => isInSync(next), LONG_DEADLINE)
         await next.command('CLUSTER', 'FAILOVER', ...mode)
         await waitFor(() => isPrimary(next), LONG_DEADLINE)
         pair.reverse()
-      })
+      }
+      await lockThroughFailovers(t, { nodes: servers[0].url, keyPrefix, ...timeouts }, failOver, mode.length > 0)
     })
   }
 })
