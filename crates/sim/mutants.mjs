@@ -860,7 +860,11 @@ export const mutants = {
   ],
   HeirKeepsBackoff: [
     'A call that inherits a bid goes on with the backoff of its predecessors.',
-    ['acquire/bid.rs', 'self.contended |= other.contended;', 'self.contended |= other.contended; self.retries = other.retries;'],
+    [
+      'acquire/bid.rs',
+      'self.contended |= other.contended;',
+      'self.contended |= other.contended; self.retries = other.retries;',
+    ],
   ],
 }
 

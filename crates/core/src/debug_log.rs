@@ -44,7 +44,7 @@ pub(crate) enum Step<'a> {
         votes: &'a [VoteReport],
     },
     HasNoFreePermit,
-    FollowsAttempts,
+    Spectates,
     InheritsBid,
     /// The waiter sleeps for at most this long. If it is in the remote queue, a notification can wake it earlier.
     Sleeps {
@@ -104,7 +104,7 @@ impl Display for Step<'_> {
                 write!(f, "sleeps for a backoff of at most {} ms", limit.as_millis())
             }
             Self::HasNoFreePermit => f.write_str("waits because other calls of this process use all permits"),
-            Self::FollowsAttempts => f.write_str("waits while another call of this process settles a split vote"),
+            Self::Spectates => f.write_str("waits while another call of this process settles a split vote"),
             Self::InheritsBid => f.write_str("goes on in the place of another call of this process"),
             Self::WokenByNotification => f.write_str("woke: a node has notified it"),
             Self::WokenByFreeKey => f.write_str("woke: the node with the remote queue says that the key is free"),

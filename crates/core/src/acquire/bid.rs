@@ -124,7 +124,7 @@ impl Acquisition {
             Phase::ReadingHolders { .. } => !self.is_blocking(),
             Phase::QueuedLocally
             | Phase::AwaitingConnection { .. }
-            | Phase::Following
+            | Phase::Spectating
             | Phase::Granted { .. }
             | Phase::Suspended { .. } => false,
         };
@@ -137,7 +137,7 @@ impl Acquisition {
     pub(crate) fn can_inherit_from(&self, other: &Self, context: &EngineContext) -> bool {
         let (mode, other_mode) = (self.params.mode, other.params.mode);
 
-        matches!(self.phase, Phase::QueuedLocally | Phase::Following)
+        matches!(self.phase, Phase::QueuedLocally | Phase::Spectating)
             && self.is_blocking() == other.is_blocking()
             && self.params.keys == other.params.keys
             && mode.permit_count() == other_mode.permit_count()

@@ -126,7 +126,7 @@ pub(crate) enum NextAction {
 ///
 /// The diagram shows the common transitions. In addition, a handover leads directly to `Granted`, a waiter
 /// returns to `QueuedLocally` to follow a delegate, and a round that has lost its connections leads back to
-/// `AwaitingConnection`. A call in [`overtime`] is `BackingOff` between its attempts, or `Following`.
+/// `AwaitingConnection`. A call in [`overtime`] is `BackingOff` between its attempts, or `Spectating`.
 #[derive(Clone, Debug, Hash)]
 enum Phase {
     /// The call waits behind another call of this process.
@@ -145,7 +145,7 @@ enum Phase {
     /// The call is between two attempts of its [`overtime`].
     BackingOff { until: Instant },
     /// The call is in [`overtime`], and leaves the attempts to another call of this process.
-    Following,
+    Spectating,
     /// The call has the lock in this slot, but JavaScript has not accepted it yet.
     Granted { lock: SlotId },
     /// JavaScript did not accept the lock that was granted at `since`, because its event loop is blocked. The call
@@ -429,7 +429,7 @@ impl Acquisition {
             Phase::Sleeping(_) => self.wake(context),
             Phase::BackingOff { .. } => self.end_backoff(context),
             Phase::ReadingHolders { .. } => self.on_read_timed_out(context),
-            Phase::Following | Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
+            Phase::Spectating | Phase::Granted { .. } | Phase::Suspended { .. } => NextAction::Wait(None),
         }
     }
 
@@ -443,7 +443,7 @@ impl Acquisition {
             Phase::BackingOff { until } => Some(until),
             Phase::Voting => earliest([Some(self.bid.round.timer()), self.bid.split_wait.cut_at()]),
             Phase::Sleeping(_) => self.sleep_timers().next_at(),
-            Phase::Following | Phase::Granted { .. } | Phase::Suspended { .. } => None,
+            Phase::Spectating | Phase::Granted { .. } | Phase::Suspended { .. } => None,
         }
     }
 

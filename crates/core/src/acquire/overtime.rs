@@ -8,8 +8,8 @@
 //! that can tell it something new, as the key's [sightings](crate::queue::sightings::Sightings::next_look_at) say.
 //!
 //! Attempts split each other's votes, so if each call retried by itself, a stream of them would jam the key. After a split
-//! vote, the calls of a process therefore form a *group*, of which only the first makes attempts, and the others
-//! *follow* it. `engine/overtime.rs` manages the groups.
+//! vote, the calls of a process therefore form a *group*, of which only the first, its *scout*, makes attempts. The
+//! others are its *spectators*. `engine/overtime.rs` manages the groups.
 
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -42,7 +42,7 @@ pub(crate) struct GroupId {
     /// The key whose votes are split.
     pub(crate) key: Arc<str>,
     mode: LockMode,
-    /// The binary logarithm of the round timeout. A delegate with a much shorter TTL would miss votes that its followers
+    /// The binary logarithm of the round timeout. A scout with a much shorter TTL would miss votes that its spectators
     /// could wait for, but calls with arbitrary TTLs must still form few groups.
     timeout_class: u32,
 }
@@ -62,24 +62,24 @@ pub(super) struct OvertimeProgress {
     outage_since: Option<Instant>,
     backoff: Duration,
     group: Option<GroupId>,
-    /// How many attempts of other calls it has followed.
-    followed_attempts: u32,
+    /// How many attempts of other calls it has watched.
+    watched_attempts: u32,
 }
 
 impl OvertimeProgress {
     fn new(began: Instant) -> Self {
-        Self { began, outage_since: None, backoff: FIRST_BACKOFF, group: None, followed_attempts: 0 }
+        Self { began, outage_since: None, backoff: FIRST_BACKOFF, group: None, watched_attempts: 0 }
     }
 }
 
-/// How a group goes on if its first call ends without a verdict, so that the next does not start the backoff afresh.
+/// How a group goes on if its scout ends without a verdict, so that the next does not start the backoff afresh.
 #[derive(Clone, Copy)]
 pub(crate) struct Pace {
     backoff: Duration,
     next_attempt_at: Option<Instant>,
 }
 
-/// What the followers of a call learn from one of its attempts, beside the sightings.
+/// What the spectators of a call learn from one of its attempts, beside the sightings.
 pub(crate) struct Attempt {
     began: Instant,
     /// Its last round, if that has failed and was for the group's key alone.
@@ -218,31 +218,31 @@ impl Acquisition {
         GroupId { key, mode: self.params.mode, timeout_class }
     }
 
-    /// The group that a new call follows instead of making its first attempt, if that group exists. A call for several
+    /// The group that a new call joins instead of making its first attempt, if that group exists. A call for several
     /// keys has none, because another of its keys may be plainly held.
-    pub(crate) fn group_to_follow(&self, context: &EngineContext) -> Option<GroupId> {
+    pub(crate) fn group_to_join(&self, context: &EngineContext) -> Option<GroupId> {
         let key = self.params.keys.single().filter(|_| self.needs_holder() && !self.is_blocking())?;
         Some(self.group_for(context, key.clone()))
     }
 
-    /// Makes the call send nothing, and wait for the attempts of the first call of this `group`.
-    pub(crate) fn follow(&mut self, context: &mut CallContext<'_>, group: GroupId) -> NextAction {
-        log_call!(context.call, &self.params.keys, FollowsAttempts);
+    /// Makes the call send nothing, and wait for the attempts of the scout of this `group`.
+    pub(crate) fn spectate(&mut self, context: &mut CallContext<'_>, group: GroupId) -> NextAction {
+        log_call!(context.call, &self.params.keys, Spectates);
 
         let began = self.deadlines.began();
         self.overtime.get_or_insert(OvertimeProgress::new(began)).group = Some(group);
         self.contended = true;
-        self.phase = Phase::Following;
+        self.phase = Phase::Spectating;
         NextAction::Wait(self.timer())
     }
 
-    /// Describes the attempt that has just ended, for the call's followers.
+    /// Describes the attempt that has just ended, for the call's spectators.
     pub(crate) fn describe_attempt(&self) -> Attempt {
         let failed_round = self.failed_round().filter(|_| self.params.keys.single().is_some()).cloned();
         Attempt { began: self.deadlines.began(), failed_round }
     }
 
-    /// How a follower ends after an attempt that has left the votes split, or has not, or `None` if it goes on.
+    /// How a spectator ends after an attempt that has left the votes split, or has not, or `None` if it goes on.
     pub(crate) fn judge_by(
         &self,
         context: &EngineContext,
@@ -258,15 +258,15 @@ impl Acquisition {
         is_over.then_some(AcquireFailure::Undecided)
     }
 
-    pub(crate) fn count_followed_attempt(&mut self) {
+    pub(crate) fn count_watched_attempt(&mut self) {
         if let Some(progress) = &mut self.overtime {
-            progress.followed_attempts += 1;
+            progress.watched_attempts += 1;
         }
     }
 
-    /// Gives a follower that is about to fail the details for its error: a local `blocker`, or the votes on the `attempt`.
+    /// Gives a spectator that is about to fail the details for its error: a local `blocker`, or the votes on the `attempt`.
     pub(crate) fn adopt_report(&mut self, blocker: Option<LocalBlocker>, attempt: &Attempt) {
-        self.rounds += 1 + self.overtime.as_ref().map_or(0, |progress| progress.followed_attempts);
+        self.rounds += 1 + self.overtime.as_ref().map_or(0, |progress| progress.watched_attempts);
         self.bid.last_failed_round = attempt.failed_round.clone().filter(|_| self.params.keys.single().is_some());
         self.local_blocker = blocker.or(self.bid.last_failed_round.is_none().then_some(LocalBlocker::Waiter));
     }
@@ -276,16 +276,16 @@ impl Acquisition {
         Pace { backoff, next_attempt_at: self.timer().filter(|_| self.is_backing_off()) }
     }
 
-    /// Goes on with the attempt and the backoff of the `delegate` whose bid this follower has inherited.
-    pub(super) fn take_over_attempt(&mut self, delegate: &Self) {
-        self.deadlines = delegate.deadlines.clone();
+    /// Goes on with the attempt and the backoff of the `scout` whose bid this spectator has inherited.
+    pub(super) fn take_over_attempt(&mut self, scout: &Self) {
+        self.deadlines = scout.deadlines.clone();
         if let Some(progress) = &mut self.overtime {
-            progress.backoff = delegate.pace().backoff;
+            progress.backoff = scout.pace().backoff;
         }
     }
 
-    /// Makes a follower the first call of its group, which goes on at the `pace` of the previous one.
-    pub(crate) fn become_delegate(&mut self, context: &mut CallContext<'_>, pace: Pace) -> NextAction {
+    /// Makes a spectator the scout of its group, which goes on at the `pace` of the previous one.
+    pub(crate) fn become_scout(&mut self, context: &mut CallContext<'_>, pace: Pace) -> NextAction {
         if let Some(progress) = &mut self.overtime {
             progress.backoff = pace.backoff;
         }

@@ -1,12 +1,12 @@
 //! The groups of calls in overtime, which keep a stream of try-locks from jamming its key.
 //!
-//! While a process has a call whose votes were split, its other calls that would only try that key *follow* it, and send
-//! nothing. After each attempt of the group's first call, its *delegate*, the followers end if they have a verdict by now.
+//! While a process has a call whose votes were split, its other calls that would only try that key are *spectators*, and
+//! send nothing. After each attempt of the group's first call, its *scout*, the spectators end if they have a verdict by now.
 //! So however many calls arrive, a process retries at the pace of one.
 //!
-//! The group lasts for as long as the attempts end in split votes. After any other result, the remaining followers make
+//! The group lasts for as long as the attempts end in split votes. After any other result, the remaining spectators make
 //! attempts of their own, because that result does not apply to them: they began after the holder was named, they can
-//! share the lock or take another permit, or their TTL may suit nodes that have failed the delegate.
+//! share the lock or take another permit, or their TTL may suit nodes that have failed the scout.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -18,35 +18,35 @@ use crate::platform::Platform;
 use crate::prelude::*;
 use crate::slab::SlotId;
 
-/// The calls of each group: the delegate, and then the followers in their order of arrival. A follower that is cancelled
+/// The calls of each group: the scout, and then the spectators in their order of arrival. A spectator that is cancelled
 /// stays listed until it is looked at next.
 pub(super) type Groups = BTreeMap<GroupId, VecDeque<SlotId>>;
 
 impl Engine {
-    /// The group that a new call has to follow, if there is one.
+    /// The group that a new call has to join, if there is one.
     pub(super) fn find_group(&self, acquisition: &Acquisition) -> Option<GroupId> {
         if self.groups.is_empty() {
             return None;
         }
-        acquisition.group_to_follow(&self.context).filter(|id| self.groups.contains_key(id))
+        acquisition.group_to_join(&self.context).filter(|id| self.groups.contains_key(id))
     }
 
-    /// Adds a call to a group. It is the delegate of that group if it is the first, and must then be backing off.
+    /// Adds a call to a group. It is the scout of that group if it is the first, and must then be backing off.
     pub(super) fn join_group(&mut self, platform: &mut dyn Platform, call: SlotId, id: GroupId) {
         let calls = self.groups.entry(id.clone()).or_default();
         calls.push_back(call);
 
         if calls.len() > 1 {
-            self.step_acquisition(platform, call, |acquisition, context| acquisition.follow(context, id));
+            self.step_acquisition(platform, call, |acquisition, context| acquisition.spectate(context, id));
         }
     }
 
-    /// Ends a call whose attempt has failed, or continues it in overtime. Its followers learn of the attempt.
+    /// Ends a call whose attempt has failed, or continues it in overtime. Its spectators learn of the attempt.
     pub(super) fn on_attempt_failed(&mut self, platform: &mut dyn Platform, call: SlotId, failure: AcquireFailure) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         let next = acquisition.next_attempt(&mut self.context.for_call(call, platform), failure);
         let next_group = next.as_ref().and_then(Acquisition::group).cloned();
-        let delegation = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
+        let scouting = acquisition.group().map(|id| (id.clone(), acquisition.describe_attempt(), acquisition.pace()));
         if failure == AcquireFailure::Contended {
             self.share_verdict(platform, call);
         }
@@ -56,17 +56,17 @@ impl Engine {
             None => self.fail(call, failure),
         }
 
-        match delegation {
+        match scouting {
             Some((id, attempt, _)) if next_group.as_ref() == Some(&id) => {
-                return self.end_followers(&id, &attempt, true);
+                return self.end_spectators(&id, &attempt, true);
             }
             Some((id, attempt, pace)) if failure == AcquireFailure::Undecided => {
-                self.end_followers(&id, &attempt, true);
-                self.replace_delegate(platform, &id, pace);
+                self.end_spectators(&id, &attempt, true);
+                self.replace_scout(platform, &id, pace);
             }
             Some((id, ..)) if failure == AcquireFailure::Unavailable => self.end_group(platform, &id),
             Some((id, attempt, _)) => {
-                self.end_followers(&id, &attempt, false);
+                self.end_spectators(&id, &attempt, false);
                 self.end_group(platform, &id);
             }
             None => {}
@@ -84,32 +84,32 @@ impl Engine {
         let Some(id) = acquisition.leave_group() else { return };
 
         let attempt = acquisition.describe_attempt();
-        self.end_followers(&id, &attempt, false);
+        self.end_spectators(&id, &attempt, false);
         self.end_group(platform, &id);
     }
 
-    /// Ends the backoff of the other groups for this call's key, if its result has given their delegates a verdict.
+    /// Ends the backoff of the other groups for this call's key, if its result has given their scouts a verdict.
     fn share_verdict(&mut self, platform: &mut dyn Platform, call: SlotId) {
         let Some(SlotState::Acquiring(acquisition)) = self.slots.get(call) else { return };
         let Some(key) = acquisition.params.keys.single().filter(|_| !self.groups.is_empty()) else { return };
 
         let to_decided_group = |(id, calls): (&GroupId, &VecDeque<SlotId>)| {
-            let Some(SlotState::Acquiring(delegate)) = self.slots.get(calls[0]) else { return None };
-            let is_decided = delegate.is_backing_off() && !delegate.lacks_holder(&self.context);
-            is_decided.then(|| (id.clone(), calls[0], delegate.pace()))
+            let Some(SlotState::Acquiring(scout)) = self.slots.get(calls[0]) else { return None };
+            let is_decided = scout.is_backing_off() && !scout.lacks_holder(&self.context);
+            is_decided.then(|| (id.clone(), calls[0], scout.pace()))
         };
         let groups = self.groups.range(GroupId::first_for(key.clone())..).take_while(|(id, _)| id.key == *key);
         let decided_groups: Vec<_> = groups.filter_map(to_decided_group).collect();
 
         let attempt = acquisition.describe_attempt();
-        for (id, delegate, pace) in decided_groups {
-            self.end_with_report(delegate, &attempt, AcquireFailure::Contended);
-            self.end_followers(&id, &attempt, false);
-            self.replace_delegate(platform, &id, pace);
+        for (id, scout, pace) in decided_groups {
+            self.end_with_report(scout, &attempt, AcquireFailure::Contended);
+            self.end_spectators(&id, &attempt, false);
+            self.replace_scout(platform, &id, pace);
         }
     }
 
-    /// Hands the group on, if the call that has been cancelled was its delegate. A follower for the same keys also
+    /// Hands the group on, if the call that has been cancelled was its scout. A spectator for the same keys also
     /// inherits the attempt that is under way.
     pub(super) fn on_overtime_cancelled(
         &mut self,
@@ -122,11 +122,11 @@ impl Engine {
             return;
         }
 
-        let Some(heir) = self.remove_delegate(&id) else { return };
+        let Some(heir) = self.remove_scout(&id) else { return };
         if cancelled.has_bid_under_way(&self.context) && self.can_inherit(heir, cancelled) {
             self.leave_bid_to(platform, cancelled, heir);
         } else {
-            self.step_acquisition(platform, heir, |heir, context| heir.become_delegate(context, cancelled.pace()));
+            self.step_acquisition(platform, heir, |heir, context| heir.become_scout(context, cancelled.pace()));
         }
     }
 
@@ -143,21 +143,21 @@ impl Engine {
         self.timers.set(call.slot, timer);
     }
 
-    /// Ends the followers that have a verdict after the delegate's `attempt`. If the votes are still split, it also ends
+    /// Ends the spectators that have a verdict after the scout's `attempt`. If the votes are still split, it also ends
     /// those that have no time left.
-    fn end_followers(&mut self, id: &GroupId, attempt: &Attempt, is_split: bool) {
+    fn end_spectators(&mut self, id: &GroupId, attempt: &Attempt, is_split: bool) {
         let Some(mut calls) = self.groups.remove(id) else { return };
-        let delegate = calls.front().copied();
+        let scout = calls.front().copied();
 
-        calls.retain(|call| Some(*call) == delegate || self.keep_following(*call, attempt, is_split));
+        calls.retain(|call| Some(*call) == scout || self.keep_spectating(*call, attempt, is_split));
         self.groups.insert(id.clone(), calls);
     }
 
-    /// Returns whether a follower goes on after this `attempt`, and fails it otherwise.
-    fn keep_following(&mut self, call: SlotId, attempt: &Attempt, is_split: bool) -> bool {
-        let Some(SlotState::Acquiring(follower)) = self.slots.get_mut(call) else { return false };
-        let Some(failure) = follower.judge_by(&self.context, attempt, is_split) else {
-            follower.count_followed_attempt();
+    /// Returns whether a spectator goes on after this `attempt`, and fails it otherwise.
+    fn keep_spectating(&mut self, call: SlotId, attempt: &Attempt, is_split: bool) -> bool {
+        let Some(SlotState::Acquiring(spectator)) = self.slots.get_mut(call) else { return false };
+        let Some(failure) = spectator.judge_by(&self.context, attempt, is_split) else {
+            spectator.count_watched_attempt();
             return true;
         };
 
@@ -178,15 +178,15 @@ impl Engine {
         self.fail(call, if is_outage { AcquireFailure::Unavailable } else { failure });
     }
 
-    /// Removes the delegate of a group whose votes are still split, and lets the first follower take over.
-    fn replace_delegate(&mut self, platform: &mut dyn Platform, id: &GroupId, pace: Pace) {
-        if let Some(call) = self.remove_delegate(id) {
-            self.step_acquisition(platform, call, |acquisition, context| acquisition.become_delegate(context, pace));
+    /// Removes the scout of a group whose votes are still split, and lets the first spectator take over.
+    fn replace_scout(&mut self, platform: &mut dyn Platform, id: &GroupId, pace: Pace) {
+        if let Some(call) = self.remove_scout(id) {
+            self.step_acquisition(platform, call, |acquisition, context| acquisition.become_scout(context, pace));
         }
     }
 
-    /// Removes the delegate of a group, and returns the first follower. Without one, the group ends.
-    fn remove_delegate(&mut self, id: &GroupId) -> Option<SlotId> {
+    /// Removes the scout of a group, and returns the first spectator. Without one, the group ends.
+    fn remove_scout(&mut self, id: &GroupId) -> Option<SlotId> {
         let calls = self.groups.get_mut(id)?;
         calls.pop_front();
         while calls.pop_front_if(|call| !matches!(self.slots.get(*call), Some(SlotState::Acquiring(_)))).is_some() {}
@@ -198,7 +198,7 @@ impl Engine {
         next
     }
 
-    /// Ends a group whose delegate's attempt was no split vote. The remaining followers make attempts of their own.
+    /// Ends a group whose scout's attempt was no split vote. The remaining spectators make attempts of their own.
     fn end_group(&mut self, platform: &mut dyn Platform, id: &GroupId) {
         for call in self.groups.remove(id).into_iter().flatten().skip(1) {
             self.step_acquisition(platform, call, |acquisition, context| {

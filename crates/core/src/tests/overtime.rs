@@ -26,7 +26,7 @@ const SECOND_PERMIT: &str = "k:quorlock:permit:1";
 
 impl Fixture {
     /// Starts a call whose votes are split on the key `k`, and runs until it is backing off.
-    fn start_delegate(&mut self, params: AcquireParams) -> SlotIndex {
+    fn start_scout(&mut self, params: AcquireParams) -> SlotIndex {
         self.set_holders("k", "ab.");
         let slot = self.acquire(params);
         self.settle();
@@ -392,16 +392,16 @@ mod semaphores {
     }
 
     #[test]
-    fn a_grant_refuses_only_the_followers_for_which_no_permit_is_left() {
+    fn a_grant_refuses_only_the_spectators_for_which_no_permit_is_left() {
         let mut fixture = Fixture::new(3);
         fixture.set_holders(SECOND_PERMIT, "cd.");
-        let delegate = fixture.start_delegate(try_permit());
+        let scout = fixture.start_scout(try_permit());
         let [second, third] = [(); 2].map(|()| fixture.acquire(try_permit()));
 
         fixture.free_key("k");
         fixture.free_key(SECOND_PERMIT);
         fixture.run_for(ms(100));
-        assert_eq!(fixture.outcomes([delegate, second, third]), [GRANTED, GRANTED, CONTENDED].map(Some));
+        assert_eq!(fixture.outcomes([scout, second, third]), [GRANTED, GRANTED, CONTENDED].map(Some));
     }
 }
 
@@ -511,7 +511,7 @@ mod waiters {
     #[test]
     fn a_single_attempt_goes_by_the_refusals() {
         let mut fixture = Fixture::new(3);
-        fixture.start_delegate(try_acquire());
+        fixture.start_scout(try_acquire());
         let slot = fixture.acquire(single_attempt("k", ms(5000)));
 
         assert_eq!(fixture.run_until_event(slot, ms(0)), CONTENDED);
@@ -525,7 +525,7 @@ mod groups {
     #[test]
     fn a_process_retries_at_the_pace_of_one_call_however_many_arrive() {
         let mut fixture = Fixture::new(3);
-        fixture.start_delegate(try_acquire());
+        fixture.start_scout(try_acquire());
 
         let mut round_count = 0;
         for _ in 0..3000 {
@@ -537,25 +537,25 @@ mod groups {
     }
 
     #[test]
-    fn a_grant_refuses_the_followers_and_each_call_is_counted_once() {
+    fn a_grant_refuses_the_spectators_and_each_call_is_counted_once() {
         let mut fixture = Fixture::new(3);
-        let delegate = fixture.start_delegate(try_acquire());
-        let follower = fixture.acquire(try_with_lock());
+        let scout = fixture.start_scout(try_acquire());
+        let spectator = fixture.acquire(try_with_lock());
         fixture.run_for(ms(100));
 
         fixture.free_key("k");
         fixture.run_for(ms(200));
-        assert_eq!(fixture.outcomes([delegate, follower]), [GRANTED, CONTENDED].map(Some));
-        assert!(fixture.take_failure(follower).holder.is_some());
+        assert_eq!(fixture.outcomes([scout, spectator]), [GRANTED, CONTENDED].map(Some));
+        assert!(fixture.take_failure(spectator).holder.is_some());
 
         let counters = fixture.engine.counters(0);
         assert_eq!((counters.acquired, counters.timed_out, counters.contended), (1, 1, 2));
     }
 
     #[test]
-    fn a_named_holder_refuses_only_the_followers_that_began_before_the_read() {
+    fn a_named_holder_refuses_only_the_spectators_that_began_before_the_read() {
         let mut fixture = Fixture::new(3);
-        let delegate = fixture.start_delegate(try_acquire());
+        let scout = fixture.start_scout(try_acquire());
         let earlier = fixture.acquire(try_acquire());
         fixture.set_holders("k", "ccc");
         fixture.advance_to_attempt();
@@ -572,14 +572,14 @@ mod groups {
         replies.into_iter().for_each(|reply| fixture.step(reply));
 
         fixture.run_for(ms(1));
-        assert_eq!(fixture.outcomes([delegate, earlier, later]), [CONTENDED, CONTENDED, GRANTED].map(Some));
+        assert_eq!(fixture.outcomes([scout, earlier, later]), [CONTENDED, CONTENDED, GRANTED].map(Some));
     }
 
     #[test]
     fn readers_are_not_refused_because_another_reader_has_got_the_lock() {
         let reader = || AcquireParams { mode: LockMode::Shared, ..try_acquire() };
         let mut fixture = Fixture::new(3);
-        let slots = [fixture.start_delegate(reader()), fixture.acquire(reader())];
+        let slots = [fixture.start_scout(reader()), fixture.acquire(reader())];
 
         fixture.free_key("k");
         fixture.run_for(ms(100));
@@ -587,47 +587,47 @@ mod groups {
     }
 
     #[test]
-    fn a_follower_is_not_refused_because_of_another_key_of_its_delegate() {
+    fn a_spectator_is_not_refused_because_of_another_key_of_its_scout() {
         let mut fixture = Fixture::new(3);
-        let delegate = fixture.start_delegate(AcquireParams { keys: multi_key(&["j", "k"]).keys, ..try_acquire() });
-        let follower = fixture.acquire(try_acquire());
+        let scout = fixture.start_scout(AcquireParams { keys: multi_key(&["j", "k"]).keys, ..try_acquire() });
+        let spectator = fixture.acquire(try_acquire());
         assert!(!fixture.engine.has_requests(0));
 
         fixture.free_key("k");
         fixture.set_holders("j", "ccc");
         fixture.run_for(ms(100));
-        assert_eq!(fixture.outcomes([delegate, follower]), [CONTENDED, GRANTED].map(Some));
+        assert_eq!(fixture.outcomes([scout, spectator]), [CONTENDED, GRANTED].map(Some));
     }
 
     #[test]
-    fn a_call_follows_only_a_delegate_that_waits_about_as_long_for_the_votes() {
-        for (ttl_ms, follows) in [(700, true), (900, true), (5000, false)] {
+    fn a_call_joins_only_a_scout_that_waits_about_as_long_for_the_votes() {
+        for (ttl_ms, joins) in [(700, true), (900, true), (5000, false)] {
             let mut fixture = Fixture::new(3);
-            fixture.start_delegate(AcquireParams { ttl: ms(800), ..try_acquire() });
+            fixture.start_scout(AcquireParams { ttl: ms(800), ..try_acquire() });
 
             fixture.acquire(AcquireParams { ttl: ms(ttl_ms), ..try_acquire() });
-            assert_eq!(fixture.engine.has_requests(0), !follows, "{ttl_ms}");
+            assert_eq!(fixture.engine.has_requests(0), !joins, "{ttl_ms}");
         }
     }
 
     #[test]
-    fn the_error_of_a_follower_counts_the_attempts_that_it_has_shared() {
+    fn the_error_of_a_spectator_counts_the_attempts_that_it_has_shared() {
         let mut fixture = Fixture::new(3);
-        fixture.start_delegate(try_acquire());
-        let follower = fixture.acquire(try_acquire());
+        fixture.start_scout(try_acquire());
+        let spectator = fixture.acquire(try_acquire());
 
         let round_count = fixture.count_rounds(1001);
-        assert_eq!(fixture.take_failure(follower).rounds as usize, round_count);
+        assert_eq!(fixture.take_failure(spectator).rounds as usize, round_count);
     }
 
     #[test]
-    fn a_follower_takes_over_from_a_delegate_that_is_cancelled() {
+    fn a_spectator_takes_over_from_a_scout_that_is_cancelled() {
         let mut fixture = Fixture::new(3);
-        let delegate = fixture.start_delegate(try_acquire());
+        let scout = fixture.start_scout(try_acquire());
         let [second, third] = [(); 2].map(|()| fixture.acquire(try_acquire()));
 
         fixture.step(EngineInput::Cancel { slot: second });
-        fixture.step(EngineInput::Cancel { slot: delegate });
+        fixture.step(EngineInput::Cancel { slot: scout });
         fixture.free_key("k");
         assert_eq!(fixture.run_until_event(third, ms(10)), GRANTED);
 
@@ -637,14 +637,14 @@ mod groups {
     }
 
     #[test]
-    fn a_follower_inherits_the_attempt_of_a_delegate_that_is_cancelled() {
+    fn a_spectator_inherits_the_attempt_of_a_scout_that_is_cancelled() {
         let mut fixture = Fixture::new(3);
-        let delegate = fixture.start_delegate(try_acquire());
+        let scout = fixture.start_scout(try_acquire());
         let [second, third] = [(); 2].map(|()| fixture.acquire(try_acquire()));
         fixture.free_key("k");
         fixture.advance_to_attempt();
 
-        fixture.step(EngineInput::Cancel { slot: delegate });
+        fixture.step(EngineInput::Cancel { slot: scout });
         fixture.step(EngineInput::Cancel { slot: second });
         fixture.settle();
         fixture.drain_events();
@@ -652,14 +652,14 @@ mod groups {
     }
 
     #[test]
-    fn in_an_outage_a_follower_does_not_wait_for_a_delegate_that_sits_it_out() {
+    fn in_an_outage_a_spectator_does_not_wait_for_a_scout_that_sits_it_out() {
         let mut fixture = Fixture::new(3);
-        let delegate = fixture.start_delegate(try_with_lock());
-        let follower = fixture.acquire(try_acquire());
+        let scout = fixture.start_scout(try_with_lock());
+        let spectator = fixture.acquire(try_acquire());
 
         (0..2).for_each(|node| fixture.report_down(node));
         fixture.run_for(ms(10));
-        assert_eq!(fixture.outcomes([delegate, follower]), [None, Some(UNAVAILABLE)]);
-        assert_eq!(fixture.take_failure(follower).rounds, 1);
+        assert_eq!(fixture.outcomes([scout, spectator]), [None, Some(UNAVAILABLE)]);
+        assert_eq!(fixture.take_failure(spectator).rounds, 1);
     }
 }
