@@ -5,7 +5,8 @@
 
 use crate::prelude::*;
 use crate::protocol::KeyState;
-use crate::queue::sightings::Obstacle;
+use crate::queue::sightings::{CallNumber, Evidence, Obstacle, Sightings};
+use crate::time::Instant;
 
 /// What one node has said about the key in a failed round, and afterwards.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +34,32 @@ pub(super) struct Findings<'a> {
     pub(super) has_waiting_writer: bool,
     /// The value of each lock that too few nodes have named, and whether it may have a quorum nonetheless.
     pub(super) minority_locks: Vec<(&'a str, bool)>,
+}
+
+/// When the reports were gathered, which decides for which calls their findings count.
+pub(super) struct Provenance {
+    pub(super) last_call_before_round: CallNumber,
+    pub(super) last_call_before_read: CallNumber,
+    pub(super) read_at: Instant,
+    pub(super) now: Instant,
+    /// No further node is going to report.
+    pub(super) is_complete: bool,
+}
+
+impl Findings<'_> {
+    pub(super) fn record(&self, sightings: &mut Sightings, provenance: &Provenance) {
+        let &Provenance { last_call_before_round, last_call_before_read, read_at, now, is_complete } = provenance;
+
+        if self.has_waiting_writer {
+            sightings.record(Evidence::Holder, Obstacle::WaitingWriter, last_call_before_round);
+        }
+        if let Some(holder) = self.holder {
+            sightings.record(Evidence::Holder, holder, last_call_before_read);
+            sightings.forget_minority_locks();
+        } else if is_complete {
+            sightings.record_minority_locks(&self.minority_locks, read_at, now, last_call_before_read);
+        }
+    }
 }
 
 pub(super) fn examine<'a>(reports: &[NodeReport<'a>], Thresholds { quorum, spare_nodes }: Thresholds) -> Findings<'a> {
@@ -100,16 +127,23 @@ mod tests {
 
         let quorum = nodes.len() / 2 + 1;
         let findings = examine(&reports, Thresholds { quorum, spare_nodes: nodes.len() - quorum });
-        let mut obstacles =
-            findings.holder.into_iter().chain(findings.has_waiting_writer.then_some(Obstacle::WaitingWriter));
 
-        if obstacles.any(|obstacle| obstacle.blocks(mode)) {
+        // The second read comes after any round would have ended.
+        let (mut sightings, call) = (Sightings::default(), CallNumber::default().next());
+        for now in [Instant::ZERO, Instant::ZERO + Duration::from_secs(2)] {
+            let provenance = Provenance {
+                last_call_before_round: call,
+                last_call_before_read: call,
+                read_at: now,
+                now,
+                is_complete: true,
+            };
+            findings.record(&mut sightings, &provenance);
+        }
+
+        if sightings.has(Evidence::Holder, call, mode) {
             Busy
-        } else if findings
-            .minority_locks
-            .iter()
-            .any(|(value, may_have_quorum)| *may_have_quorum && Obstacle::of_lock(value).blocks(mode))
-        {
+        } else if sightings.has(Evidence::LastingLock, call, mode) {
             MayBeBusy
         } else {
             Undecided

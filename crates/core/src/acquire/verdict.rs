@@ -16,12 +16,12 @@
 //! [`sightings`](crate::queue::sightings) of the key. How much of it a call needs is its [`Standard`].
 
 use super::Acquisition;
-use super::evidence::{NodeReport, Thresholds, examine};
+use super::evidence::{NodeReport, Provenance, Thresholds, examine};
 use crate::api::CallKind;
 use crate::context::EngineContext;
 use crate::prelude::*;
 use crate::protocol::KeyState;
-use crate::queue::sightings::{Evidence, Obstacle};
+use crate::queue::sightings::Evidence;
 use crate::redlock::tally::Tally;
 use crate::time::Instant;
 
@@ -150,23 +150,20 @@ impl Acquisition {
 
         let quorum = context.quorum();
         let spare_nodes = if context.membership.needs_all_nodes() { 0 } else { context.nodes().len() - quorum };
-        let now = context.now();
+        let provenance = Provenance {
+            last_call_before_round: self.bid.last_call_before_round,
+            last_call_before_read: read.last_call,
+            read_at: read.sent_at,
+            now: context.now(),
+            is_complete: are_reports_complete,
+        };
 
         for place in self.places() {
             let reports: Vec<_> =
                 (0..tally.votes().len()).map(|node| self.report(context, tally, node, place)).collect();
             let findings = examine(&reports, Thresholds { quorum, spare_nodes });
             let sightings = context.local_queues.sightings_mut(&self.queues, place.key, place.permit);
-
-            if findings.has_waiting_writer {
-                sightings.record(Evidence::Holder, Obstacle::WaitingWriter, self.bid.last_call_before_round);
-            }
-            if let Some(holder) = findings.holder {
-                sightings.record(Evidence::Holder, holder, read.last_call);
-                sightings.forget_minority_locks();
-            } else if are_reports_complete {
-                sightings.record_minority_locks(&findings.minority_locks, read.sent_at, now, read.last_call);
-            }
+            findings.record(sightings, &provenance);
         }
     }
 
