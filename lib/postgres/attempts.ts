@@ -8,7 +8,7 @@
 // A bid that cannot wait there polls with exponential backoff and jitter, and holds no connection in between.
 
 import { now, systemClock } from '../runtime/clock'
-import type { Connections, Sleeper } from './connections'
+import type { Borrower, Connections } from './connections'
 import type { Contender, Place } from './local-queues'
 import type { AdvisoryLocks } from './sql'
 import { type Refusal, Transaction } from './transaction'
@@ -28,10 +28,11 @@ export interface AttemptsOwner {
 interface Setback extends Finding {
   /** Whether it has waited inside Postgres for as long as it was meant to, so that the next one can follow at once. */
   readonly hasWaited?: boolean
+  /** Whether that was a writer's wait for readers, which a `retryCount` does not limit. */
   readonly isForReaders?: boolean
 }
 
-export class Attempts implements Sleeper {
+export class Attempts implements Borrower {
   readonly #bid: AttemptsOwner
   readonly #connections: Connections
   readonly #answerTimeoutMs: number
@@ -39,6 +40,7 @@ export class Attempts implements Sleeper {
 
   #isRetry = false
   #backoffCount = 0
+  /** Whether the next attempt is wanted at once. Each attempt clears this when it begins. */
   #isHurried = false
   #evictedAt = 0
 
@@ -86,7 +88,7 @@ export class Attempts implements Sleeper {
     onDeserted()
   }
 
-  /** Has the next attempt begin without a backoff. */
+  /** Has the next attempt begin without a backoff, because a call needs an answer, or the bid's chances have changed. */
   hurry(): void {
     this.#isHurried = true
     this.#wake?.()
@@ -117,7 +119,10 @@ export class Attempts implements Sleeper {
 
     this.#isHurried = false
     const sentAt = now()
-    const refusal = await transaction.tryLocks(bid.locks, (bid.first ?? waiter).ttl)
+    const refusal = await transaction.tryLocks(
+      { ids: this.#plan.orderedIds, shared: bid.locks.shared },
+      (bid.first ?? waiter).ttl,
+    )
     if (refusal === null) return transaction
 
     this.#isRetry = true
@@ -138,9 +143,14 @@ export class Attempts implements Sleeper {
     waiter.attempts += 1
 
     const answerTimeoutMs = this.#answerTimeoutMs
-    const isUrgent = () => !this.#isRetry || this.#bid.deadline <= now()
+    const wasHurried = this.#isHurried
+    this.#isHurried = false
+    const isUrgent = () => !this.#isRetry || wasHurried || this.#isHurried
+
     let isDelayed = false
     const onDelay = (fault: Error) => {
+      if (!isUrgent()) return
+
       isDelayed = true
       this.#bid.report({ fault, until: Infinity })
     }
@@ -162,19 +172,19 @@ export class Attempts implements Sleeper {
    * A writer that polled for readers might starve, so it waits for them even where other calls do not. This only asks if
    * the answer matters.
    */
-  async #isForReaders(transaction: Transaction, { id, isPooled }: Refusal): Promise<boolean> {
+  async #isForReaders(transaction: Transaction, { id, isBehindPooler }: Refusal): Promise<boolean> {
     const { locks, first, deadline } = this.#bid
-    const isRestricted = isPooled || first?.retry.retries !== undefined
+    const isRestricted = isBehindPooler || first?.retry.retries !== undefined
     return isRestricted && !locks.shared && deadline > now() && (await transaction.admitsReaders(id))
   }
 
   /** Returns for how long the bid wants to wait inside Postgres. */
-  #getWaitMs({ isPooled }: Refusal, isForReaders: boolean): number {
+  #getWaitMs({ isBehindPooler }: Refusal, isForReaders: boolean): number {
     const { first, deadline } = this.#bid
     if (isForReaders) return deadline - now()
 
     // The waiters of many processes could take all of a pooler's connections, and we could not tell.
-    return isPooled ? 0 : Math.min(deadline, first?.lastRetryAt ?? 0) - now()
+    return isBehindPooler ? 0 : Math.min(deadline, first?.lastRetryAt ?? 0) - now()
   }
 
   async #wait(transaction: Transaction, waitMs: number, isForReaders: boolean): Promise<Transaction | Setback> {
@@ -192,7 +202,7 @@ export class Attempts implements Sleeper {
       if (refusedId === null) return transaction
       if (this.#waiting === null) return { fault: null, until: this.#evictedAt }
 
-      this.#plan.onTimeout(refusedId, now())
+      this.#plan.endStep(refusedId, now())
       bid.place.claim(this.#plan.claimedIds)
     } finally {
       this.#waiting = null

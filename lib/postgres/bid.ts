@@ -11,6 +11,7 @@
 import { now } from '../runtime/clock'
 import { Attempts, type AttemptsOwner } from './attempts'
 import type { Connections } from './connections'
+import { FullPoolError } from './errors'
 import { type Contender, type KeyQueue, Place } from './local-queues'
 import type { AdvisoryLocks } from './sql'
 import type { Finding, Waiter } from './waiter'
@@ -84,6 +85,9 @@ export class Bid implements Contender, AttemptsOwner {
   }
 
   remove(waiter: Waiter): void {
+    // The next call may not live as long as the backoff of this one.
+    if (waiter === this.first && this.place.queue === null) this.hurry()
+
     this.#waiters.delete(waiter)
     this.#overdue.delete(waiter)
     if (this.#waiters.size > 0 || this.#attempts === null) return
@@ -164,10 +168,17 @@ export class Bid implements Contender, AttemptsOwner {
   #onDeadline(waiter: Waiter): void {
     this.#overdue.add(waiter)
 
-    // A last call sees its attempt out, which saves the connection, and leaves nothing in Postgres once it has ended.
+    // The only call of a bid awaits the end of its attempt, unless that is far off. To interrupt the attempt would cost the
+    // connection, and Postgres could still grant it the key after the call has ended.
     const isAlone = this.#waiters.size === 1 && this.place.queue === null
     if (isAlone && (this.#finding?.until ?? 0) <= waiter.deadline + ROUNDING_MS) this.hurry()
     else this.#judge(waiter)
+
+    // A reader behind a crowd of others is in effect waiting for a connection, and gets the same time for that.
+    if (!this.shared || this.place.queue === null) return
+    const { answerTimeoutMs } = this.#context
+    const giveUp = () => waiter.settle({ fault: new FullPoolError(now() - waiter.startedAt), until: now() })
+    waiter.after(answerTimeoutMs, () => this.place.queue?.isCrowded && giveUp())
   }
 
   #judge(waiter: Waiter): void {
@@ -181,7 +192,7 @@ export class Bid implements Contender, AttemptsOwner {
     for (const bid of this.place.queue?.admitted ?? [this]) bid.hurry()
   }
 
-  /** A key that is known to be busy is so whatever has gone wrong for another bid. */
+  /** If one bid ahead has found the key busy and another has met a fault, the key is busy. */
   #findVerdict({ startedAt }: Waiter): Finding | undefined {
     const { queue } = this.place
     const bids = queue === null ? [this] : [...queue.admitted].filter((bid) => this.#isHeldUpBy(bid, queue))
@@ -196,7 +207,7 @@ export class Bid implements Contender, AttemptsOwner {
 
     // A reader that queues behind holding readers waits either for a writer in between, or for a connection.
     if (ahead.isHolding) return !ahead.shared || !queue.isCrowded
-    // Readers may have refused a writer, which then only counts if it goes on waiting.
+    // A writer may have been refused by readers, who are not in this bid's way. It then only counts if it goes on waiting.
     return ahead.shared || ahead.deadline > now()
   }
 }

@@ -7,14 +7,14 @@ import { FullPoolError } from './errors'
 /** What an attempt says when it asks for a connection. */
 export interface Need {
   readonly answerTimeoutMs: number
-  /** Whether a waiter has to give way, as for a first or a last attempt. Those in between would evict each other. */
+  /** Whether even the last waiter has to give way, as for a first or a last attempt. Polls would evict each other. */
   isUrgent(): boolean
   /** Called if the attempt has had its `answerTimeout`, but keeps its place because the connections are merely in use. */
   onDelay(error: Error): void
 }
 
-/** A bid that waits inside Postgres, or would like to. */
-export interface Sleeper {
+/** A bid that borrows a connection to wait inside Postgres, or would like to. */
+export interface Borrower {
   /** Called when there is room for it to wait. */
   hurry(): void
   /** Called when it has to give up its connection, perhaps repeatedly. */
@@ -47,8 +47,8 @@ const connectionsByPool = new WeakMap<Pool, Connections>()
  * other calls wait here, in order.
  *
  * Statements that wait for a lock only borrow what is spare. They leave one connection free, further ones queue for their
- * turn, and they are evicted if a first attempt or the application needs their connection. One may always wait, or a busy
- * process would never get a busy key.
+ * turn, and they are evicted if others lack a connection. One may wait even on the last connection, or a busy process
+ * would never get a busy key.
  */
 export class Connections {
   readonly #pool: Pool
@@ -58,12 +58,14 @@ export class Connections {
   /** How many of those it had room for, so that any delay is that of Postgres. */
   #connectingCount = 0
   #inUseCount = 0
+  /** The connections in use on which Postgres has replied. */
+  readonly #responsive = new Set<PoolClient>()
   #lastReturnAt = -Infinity
 
   /** Those that wait inside Postgres, in the order in which they began. */
-  readonly #waiting = new Set<Sleeper>()
+  readonly #waiting = new Set<Borrower>()
   /** Those that have found no room to wait, in order. They poll meanwhile. */
-  readonly #candidates = new Set<Sleeper>()
+  readonly #candidates = new Set<Borrower>()
   #isWatching = false
 
   private constructor(pool: Pool) {
@@ -131,9 +133,14 @@ export class Connections {
     return { promise, cancel }
   }
 
+  onReply(client: PoolClient): void {
+    this.#responsive.add(client)
+  }
+
   /** Returns a connection to the pool, which closes it unless it is reusable. */
   release(client: PoolClient, { isReusable }: { isReusable: boolean }): void {
     this.#inUseCount -= 1
+    this.#responsive.delete(client)
     if (isReusable) this.#lastReturnAt = now()
 
     client.release(!isReusable)
@@ -155,9 +162,10 @@ export class Connections {
 
       const lastProgressAt = request.askedAt ?? (this.#inUseCount > 0 ? now() : this.#lastReturnAt)
       const extraMs = Math.floor(lastProgressAt + answerTimeoutMs - now())
-      const isConnecting = extraMs <= 0 && this.#connectingCount > 0
       const waitedMs = now() - request.startedAt
-      const error = isConnecting ? timeoutError('no connection', waitedMs) : new FullPoolError(waitedMs)
+      const error = this.#isSilentSince(request.startedAt)
+        ? timeoutError('no connection', waitedMs)
+        : new FullPoolError(waitedMs)
       if (extraMs <= 0) return request.fail(error)
 
       cancel = schedule(extraMs)
@@ -168,6 +176,11 @@ export class Connections {
 
     let cancel = schedule(answerTimeoutMs)
     return () => cancel()
+  }
+
+  /** Whether connections are lacking because Postgres does not reply, and not because others are using them. */
+  #isSilentSince(time: number): boolean {
+    return this.#connectingCount + this.#inUseCount > 0 && this.#responsive.size === 0 && this.#lastReturnAt < time
   }
 
   #serveQueue(): void {
@@ -212,32 +225,32 @@ export class Connections {
   // -- Waiting inside Postgres
 
   /** Returns whether a bid may wait on the connection that it has. If not, it is queued until it does or withdraws. */
-  beginWait(sleeper: Sleeper): boolean {
-    const isOvertaking = this.#candidates.size > 0 && !this.#candidates.has(sleeper)
+  beginWait(borrower: Borrower): boolean {
+    const isOvertaking = this.#candidates.size > 0 && !this.#candidates.has(borrower)
     if (isOvertaking || !this.#hasRoomToWait(this.#spareCount)) {
-      this.#candidates.add(sleeper)
+      this.#candidates.add(borrower)
       return false
     }
 
-    this.#waiting.add(sleeper)
-    this.withdraw(sleeper)
+    this.#waiting.add(borrower)
+    this.withdraw(borrower)
     if (!this.#isWatching) this.#watchForShortage()
     return true
   }
 
-  endWait(sleeper: Sleeper): void {
-    this.#waiting.delete(sleeper)
+  endWait(borrower: Borrower): void {
+    this.#waiting.delete(borrower)
     this.#hurryCandidate()
   }
 
   /** The bid no longer needs room to wait. */
-  withdraw(sleeper: Sleeper): void {
-    if (this.#candidates.delete(sleeper)) this.#hurryCandidate()
+  withdraw(borrower: Borrower): void {
+    if (this.#candidates.delete(borrower)) this.#hurryCandidate()
   }
 
   /** If the size of the pool is unknown, so is what it can spare. */
   #hasRoomToWait(spareCount: number): boolean {
-    return this.#waiting.size === 0 || (spareCount > 0 && spareCount < Infinity)
+    return this.#waiting.size === 0 ? spareCount >= 0 : spareCount > 0 && spareCount < Infinity
   }
 
   #hurryCandidate(): void {
@@ -255,8 +268,8 @@ export class Connections {
     const check = () => {
       const queryCount = Math.max(0, -this.#spareCount)
       // `pool.end()` needs all of the connections back.
-      if (this.#pool.ending) for (const sleeper of this.#waiting) sleeper.evict()
-      else this.#evict(this.#countUrgentRequests() + Math.min(earlierQueryCount, queryCount))
+      if (this.#pool.ending) for (const borrower of this.#waiting) borrower.evict()
+      else this.#evictForShortage(Math.min(earlierQueryCount, queryCount))
 
       this.#watchForShortage(queryCount)
     }
@@ -265,21 +278,29 @@ export class Connections {
     if (this.#isWatching) systemClock.after(EVICT_AFTER_MS / 2, check, { unref: true })
   }
 
-  #countUrgentRequests(): number {
+  /** @param queryCount how many of the application's queries lack a connection */
+  #evictForShortage(queryCount: number): void {
+    // The latest waiter has the least to lose.
+    const borrowers = [...this.#waiting].reverse()
+
     const dueBefore = now() - EVICT_AFTER_MS
-    const delayed = this.#queue.values().filter(({ need, startedAt }) => startedAt < dueBefore && need.isUrgent())
-    return delayed.take(this.#waiting.size + 1).toArray().length
-  }
+    const isDue = ({ startedAt }: Request) => startedAt < dueBefore
+    const due = this.#queue
+      .values()
+      .filter(isDue)
+      .take(borrowers.length + 1)
+      .toArray()
+    const lackingCount = due.length + queryCount
 
-  /** Begins with the latest waiter, which has the least to lose. The oldest stays if it could not end a moving backlog. */
-  #evict(lackingCount: number): void {
-    const sleepers = [...this.#waiting].reverse()
-    const isMoving = this.#inUseCount > sleepers.length && now() - this.#lastReturnAt < MOVING_MS
-    const count = isMoving && lackingCount > sleepers.length ? sleepers.length - 1 : lackingCount
+    // The last waiter stays for polls. It also stays in a backlog that one more connection would not end, while that moves.
+    const isUrgent = queryCount > 0 || this.#queue.values().some((request) => isDue(request) && request.need.isUrgent())
+    const isMoving = this.#inUseCount > borrowers.length && now() - this.#lastReturnAt < MOVING_MS
+    const keepsLast = !isUrgent || (isMoving && lackingCount > borrowers.length)
+    const count = Math.min(lackingCount, Math.max(0, borrowers.length - Number(keepsLast)))
 
-    for (const sleeper of sleepers.slice(0, count)) {
-      this.#candidates.add(sleeper)
-      sleeper.evict()
+    for (const borrower of borrowers.slice(0, count)) {
+      this.#candidates.add(borrower)
+      borrower.evict()
     }
   }
 }

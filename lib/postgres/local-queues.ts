@@ -148,7 +148,7 @@ export class Place<T extends Contender> {
     for (const bids of [queue.admitted, queue.queued, queue.watchers]) bids.delete(this.#bid)
     if (queue.last === this.#bid) queue.last = null
 
-    // A bid in its turn may be polling for the key that this one has just released.
+    // A bid for several keys that has claimed this one beside its holder may be polling for it.
     if (queue.admitted.size === 1 && this.#bid.isHolding) for (const bid of queue.admitted) bid.hurry()
 
     if (queue.size === 0) this.#queuesById.delete(id)

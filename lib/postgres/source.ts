@@ -24,6 +24,7 @@ import { type LockRequest, parseRequest } from '../options/request'
 import { parseOptions, type Settings } from '../options/settings'
 import { MAX_TTL_MS } from '../options/table'
 import { getAbortReason } from '../runtime/abort-listeners'
+import { endOfTurn } from '../runtime/clock'
 import type * as api from '../types'
 import { Bid, type BidContext } from './bid'
 import { Connections } from './connections'
@@ -89,6 +90,9 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     const outcome = await waiter.outcome.finally(() => this.#waiters.delete(waiter))
     const attempts = Math.max(1, waiter.attempts)
     if (outcome instanceof Transaction) return this.#createLease(request, bid, outcome, attempts)
+
+    // A verdict may need no I/O. A caller that tries again at once must not keep the event loop from ever turning.
+    await endOfTurn()
 
     const { fault, isLocal = false } = outcome
     throw fault === null ? contendedError(key, attempts, isLocal) : unavailableError(key, attempts, fault)

@@ -5,7 +5,7 @@
 
 /** The advisory locks that one call needs. */
 export interface AdvisoryLocks {
-  /** One signed 64-bit integer for each key, in decimal. They are sorted as strings, which is the order of locking. */
+  /** One signed 64-bit integer for each key, in decimal, in the order of locking. A call sorts them as strings. */
   readonly ids: readonly string[]
   readonly shared: boolean
 }
@@ -58,8 +58,8 @@ export function buildTrySql(locks: AdvisoryLocks, idleTimeoutMs: number): string
 /**
  * Builds the expression that takes all locks or none, and yields the position of the first that was unavailable.
  *
- * Every process tries the locks in the same order, and stops at the first refusal. Otherwise, two simultaneous attempts
- * could each get some of them, and both fail.
+ * It stops at the first refusal, and first attempts all have the same order. Otherwise, two simultaneous try-locks could
+ * each get some of the locks, and both fail.
  *
  * A transaction cannot give a lock back, so a refused one would keep free keys busy for a round trip. All locks but the
  * last are therefore taken by the session first, and the transaction only takes them once it has the last. The session

@@ -26,7 +26,7 @@ export interface Refusal {
   /** The first lock that was unavailable. */
   readonly id: string
   /** Whether a pooler such as PgBouncer stands between this process and Postgres. */
-  readonly isPooled: boolean
+  readonly isBehindPooler: boolean
 }
 
 /** The typings of pg lack the process id that the server has announced. A pooler announces one that it has made up. */
@@ -94,6 +94,7 @@ export class Transaction {
   async tryLocks(locks: AdvisoryLocks, ttl: number): Promise<Refusal | null> {
     this.#longestTtl = ttl
     const reply = await this.#query(buildTrySql(locks, this.#getIdleTimeoutMs(ttl)))
+    if (!this.#isReleased) this.#connections.onReply(this.#client)
 
     // The application may have told pg to parse integers into something else.
     const row = getLastRow<TryRow>(reply)
@@ -105,7 +106,7 @@ export class Transaction {
     }
     return refused === 0
       ? null
-      : { id: locks.ids[refused - 1] as string, isPooled: Number(row.pid) !== this.#client.processID }
+      : { id: locks.ids[refused - 1] as string, isBehindPooler: Number(row.pid) !== this.#client.processID }
   }
 
   /** Whether a lock that has refused a writer has only readers, or none any more. */

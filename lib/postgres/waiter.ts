@@ -10,7 +10,7 @@ import type { Transaction } from './transaction'
 
 /** What a bid has found out about its keys: that they are busy, or that Postgres cannot be asked. */
 export interface Finding {
-  /** Null if the keys are busy. */
+  /** Why Postgres could not be asked. Null means that it was, and that the keys are busy. */
   readonly fault: Error | null
   /** Whether the holder is a call of this provider. */
   readonly isLocal?: boolean
@@ -35,13 +35,14 @@ export class Waiter {
   /** How many attempts were made while the call was the first of its bid. */
   attempts = 0
   retriesLeft: number
-  /** Resolving this has the bid's next attempts begin in the async context of this call. */
+  /** Begins the bid's next attempts, in the async context of this call. */
   startAttempts: (() => void) | null = null
   /** Managed by `listenForAbort`. */
   signal: AbortSignalLike | null = null
 
   readonly #bid: WaiterOwner
   readonly #resolvers = Promise.withResolvers<Transaction | Finding>()
+  #hasEnded = false
   #lastRetryAt: number | undefined
   #cancelTimer: (() => void) | undefined
 
@@ -69,6 +70,11 @@ export class Waiter {
     this.#cancelTimer ??= systemClock.after(Math.min(MAX_MS, Math.ceil(this.deadline - now())), fn)
   }
 
+  /** Replaces that timer. */
+  after(ms: number, fn: () => void): void {
+    if (!this.#hasEnded) this.#cancelTimer = systemClock.after(ms, fn)
+  }
+
   settle(outcome: Transaction | Finding): void {
     this.#resolvers.resolve(outcome)
     this.#end()
@@ -80,6 +86,7 @@ export class Waiter {
   }
 
   #end(): void {
+    this.#hasEnded = true
     stopListeningForAbort(this)
     this.#cancelTimer?.()
     this.#bid.remove(this)

@@ -31,7 +31,7 @@ export class WaitPlan {
   /** The lock to wait for outside a turn. Null before the first refusal. */
   #awaitedId: string | null
   #turnMs = FIRST_TURN_MS
-  /** Only counts for a bid that polls. Otherwise, the turn ends with its statement. */
+  /** For a bid that polls or is evicted. Otherwise, the turn ends with its statement. */
   #turnEndsAt = 0
 
   constructor(ids: readonly string[], awaitedId: string | null) {
@@ -44,9 +44,15 @@ export class WaitPlan {
     return this.#step === 'turn' || this.#awaitedId === null ? this.#ids : [this.#awaitedId]
   }
 
+  /** All locks, in the order in which to take them. If any but the first refuses, the awaited one was therefore free. */
+  get orderedIds(): readonly string[] {
+    const { claimedIds } = this
+    return claimedIds.length === this.#ids.length ? this.#ids : [...new Set([...claimedIds, ...this.#ids])]
+  }
+
   getWait(remainingMs: number): BlockingWait {
     const isTurn = this.#step === 'turn'
-    const ids = [...new Set([...this.claimedIds, ...this.#ids])]
+    const ids = this.orderedIds
     const firstMs = isTurn ? this.#turnMs : MAX_LOCK_WAIT_MS
     const laterMs = { single: NO_WAIT_MS, turn: this.#turnMs, afterTurn: FIRST_TURN_MS }[this.#step]
 
@@ -54,13 +60,14 @@ export class WaitPlan {
     return { ids, firstMs, laterMs, totalMs }
   }
 
-  /** A try has found this lock busy. It is merely the first in their order, so it counts for less than a timeout. */
+  /** A try has found this lock busy. That ends the present step, unless the step has yet to have its wait. */
   onRefusal(id: string, willWait: boolean, now: number): void {
-    if (this.#step === 'single' || (!willWait && now >= this.#turnEndsAt)) this.onTimeout(id, now)
+    const isStepOver = { single: true, turn: now >= this.#turnEndsAt, afterTurn: !willWait }[this.#step]
+    if (isStepOver) this.endStep(id, now)
   }
 
-  /** The wait for this lock has run out. */
-  onTimeout(id: string, now: number): void {
+  /** @param id the lock that the step has not got */
+  endStep(id: string, now: number): void {
     this.#awaitedId ??= id
 
     if (this.#step === 'turn') {

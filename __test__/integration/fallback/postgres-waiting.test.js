@@ -16,7 +16,8 @@ const {
   startPostgresProxy,
   usePostgres,
 } = require('./postgres')
-const { uniqueKey, LockContendedError } = require('../../helpers/quorlock')
+const { uniqueKey, LockContendedError, QuorumUnavailableError } = require('../../helpers/quorlock')
+const { freePort } = require('../../../testbed/ports')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const pg = usePostgres()
@@ -375,4 +376,91 @@ test('a writer with no retries left gets a Postgres lock from a reader that rele
 
   const lock = await provider.acquire(held.key, TTL, { ...PATIENTLY, retryCount: 0 })
   assert.equal(await lock.release(), 'released')
+})
+
+test('a call keeps backing off in an outage after a try-lock has hurried it', async (t) => {
+  const { provider, pool } = openProvider(t, `postgres://127.0.0.1:${await freePort()}`)
+  const connect = t.mock.method(pool, 'connect')
+  const key = uniqueKey()
+  startCall(provider, key, { retryDelay: 600_000 })
+  await sleep(100)
+
+  await assert.rejects(provider.tryAcquire(key, TTL), QuorumUnavailableError)
+  await sleep(200)
+
+  assert.ok(connect.mock.callCount() <= 3, `${connect.mock.callCount()} connections`)
+})
+
+test('a call does not inherit the backoff of one that is aborted', async (t) => {
+  const { provider, pool } = setUp(t)
+  const connect = t.mock.method(pool, 'connect', (done) => done(new Error('not yet')), { times: 1 })
+  const key = uniqueKey()
+  const first = startCall(provider, key, { wait: 600_000, retryDelay: 600_000 })
+  const next = provider.withLock(key, TTL, () => {}, { wait: 600_000 })
+  await waitFor(() => connect.mock.callCount() === 1)
+  await sleep(10)
+
+  first.abort()
+  await withTimeout(20_000, next)
+})
+
+test('a loop of try-locks for a key that the process holds lets the event loop turn', async (t) => {
+  const { provider } = setUp(t)
+  const held = await provider.acquire(uniqueKey(), TTL)
+  let hasTurned = false
+  setImmediate(() => (hasTurned = true))
+
+  for (let i = 0; i < 10; i += 1) await provider.tryAcquire(held.key, TTL)
+
+  assert.equal(hasTurned, true)
+})
+
+test('a call that polls gets a connection from a waiter once a holder has taken the spare one', async (t) => {
+  const { provider, rival, waitForWaiters } = setUp(t, {}, { max: 3 })
+  const [first, second, third] = await Promise.all([1, 2, 3].map(() => rival.acquire(uniqueKey(), TTL)))
+  for (const { key } of [first, second]) startCall(provider, key)
+  await waitForWaiters(2)
+  const polling = startCall(provider, third.key)
+  await provider.acquire(uniqueKey(), TTL)
+
+  await third.release()
+
+  assert.equal((await withTimeout(8000, polling.outcome)).isHeld, true) // before a statement would end by itself
+})
+
+test('the turn of a call for several keys ends although it is evicted again and again', async (t) => {
+  const { provider, rival, waitForWaiters } = setUp(t, {}, { max: 1 })
+  const [pen, book] = [uniqueKey(), uniqueKey()]
+  await rival.acquire(book, TTL)
+  const heldPen = await provider.acquire(pen, TTL)
+  startCall(provider, [pen, book])
+  await heldPen.release()
+  await waitForWaiters(1)
+
+  let isOver = false
+  const evict = async () => {
+    while (!isOver) await provider.withLock(uniqueKey(), TTL, () => {}, PATIENTLY)
+  }
+  await Promise.all([evict(), provider.withLock(pen, TTL, () => {}, { wait: 20_000 }).finally(() => (isOver = true))])
+})
+
+test('readers that find no connection end soon after their wait, however many are ahead', async (t) => {
+  const { provider } = setUp(t, { answerTimeout: 1000 }, { max: 2 })
+  const key = uniqueKey()
+
+  const calls = Array.from({ length: 100 }, () => provider.tryWithLock(key, TTL, () => sleep(200), { shared: true }))
+
+  assert.ok((await Promise.allSettled(calls)).at(-1).reason instanceof QuorumUnavailableError)
+})
+
+test('a Postgres that has fallen silent is not reported as a full pool', async (t) => {
+  const { proxy, url } = await startPostgresProxy(t, pg.url)
+  const { provider, pool } = openProvider(t, url, { answerTimeout: 200 }, { max: 2 })
+  await Promise.all([pool.query('SELECT 1'), pool.query('SELECT 1')])
+  proxy.toClient.hold()
+
+  const calls = Array.from({ length: 10 }, () => provider.tryAcquire(uniqueKey(), TTL))
+
+  for (const { reason } of await Promise.allSettled(calls)) assert.match(reason.message, /Postgres is unavailable/)
+  proxy.toClient.pass()
 })
