@@ -1,6 +1,5 @@
 // The lease of a lock that is held in Postgres. source.ts creates one for each grant.
 
-import { randomUUIDv7 } from 'node:crypto'
 import type { LockLostError } from '../errors/classes'
 import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
@@ -42,8 +41,7 @@ const EXPIRIES = new Set<api.LostReason | undefined>(['expired', 'maxHold', 'sta
  * transaction stays open until the release, or for up to one TTL.
  */
 export class PostgresLease extends Lease {
-  /** A version 7 UUID without dashes, like the ids of the engine. */
-  readonly id = randomUUIDv7().replaceAll('-', '')
+  readonly id: string
   readonly permit = 0
 
   readonly #transaction: Transaction
@@ -62,6 +60,7 @@ export class PostgresLease extends Lease {
   constructor(issuer: LeaseIssuer, request: LockRequest, parts: LeaseParts) {
     const { transaction, attempts, ttlLock, onEnd } = parts
     super(issuer, request, request.ttl, attempts)
+    this.id = ttlLock.id
     this.#transaction = transaction
     this.#ttlLock = ttlLock
     this.#onEnd = onEnd

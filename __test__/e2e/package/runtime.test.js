@@ -12,6 +12,8 @@ const { before, describe, test } = require('node:test')
 const { install, installed, node, pack, root, temporaryFolder } = require('./packed')
 const { getLeftoverKeys } = require('../../helpers/quorlock')
 const { PATIENT } = require('../../helpers/timeouts')
+const { usePostgres } = require('../../integration/fallback/postgres')
+const { linkAll, projectOf } = require('../../nestjs/consumer')
 const { RedisServer } = require('../../../testbed/redis-server')
 
 const tools = path.join(root, 'testbed/packages/tools')
@@ -251,6 +253,7 @@ test("Vite's development server still serves a page's dependencies when the page
 
 describe('the installed package in Bun and Deno', () => {
   const CALLS = 20
+  const pg = usePostgres()
 
   // When the process ends, one lock is still held, and the release of another has not been sent yet.
   const script = `
@@ -280,20 +283,32 @@ describe('the installed package in Bun and Deno', () => {
     ['Bun', '@oven/bun-linux-x64/bin/bun'],
     ['Deno', '@deno/linux-x64-glibc/deno', 'run', '--allow-ffi', '--allow-read', '--allow-env'],
   ]) {
+    const assertPrints = (stdout, cwd, ...more) => {
+      const file = path.join(tools, 'node_modules', program)
+      const ended = spawnSync(file, [...args, ...more], { cwd, encoding: 'utf8', timeout: 60_000 })
+      if (ended.error) throw ended.error
+      assert.deepEqual([ended.stderr, ended.stdout, ended.status], ['', stdout, 0])
+    }
+
+    test(`every entry point works in ${name}`, { skip }, () => {
+      const project = projectOf(12)
+      linkAll(path.join(tools, 'node_modules'), path.join(project, 'node_modules'), ['pg'])
+      fs.copyFileSync(path.join(__dirname, 'entry-points.mjs'), path.join(project, 'entry-points.mjs'))
+
+      const entries = Object.keys(require('../../../package.json').exports).filter((entry) => !entry.endsWith('.json'))
+      const works = JSON.stringify(Object.fromEntries(entries.map((entry) => [entry, true])))
+      // Deno asks for these on behalf of `pg`, which connects through a Unix socket here.
+      const rights = name === 'Deno' ? ['--allow-net', '--allow-write'] : []
+      assertPrints(`${works}\n`, project, ...rights, 'entry-points.mjs', pg.url)
+    })
+
     test(`locking works in ${name}, in memory and on Redis, and an exit frees only the locks that were released`, {
       skip,
     }, async (t) => {
       const server = await RedisServer.start()
       t.after(() => server.stop())
       write('locks.mjs', script)
-      for (const nodes of ['memory', server.url]) {
-        const options = { cwd: folder, encoding: 'utf8', timeout: 60_000 }
-        const file = path.join(tools, 'node_modules', program)
-        const { error, status, signal, stdout, stderr } = spawnSync(file, [...args, 'locks.mjs', nodes], options)
-        if (error) throw error
-        const ended = { status: 0, signal: null, stdout: `${CALLS} 1\n`, stderr: '' }
-        assert.deepEqual({ status, signal, stdout, stderr }, ended, nodes)
-      }
+      for (const nodes of ['memory', server.url]) assertPrints(`${CALLS} 1\n`, folder, 'locks.mjs', nodes)
       assert.deepEqual(await getLeftoverKeys(server), ['held'])
     })
   }
