@@ -98,9 +98,12 @@ test('locks in Postgres work under Vitest 5 when fake timers are enabled before 
 })
 
 test('Jest 30 finds no open handles after tests that use locks', async () => {
-  const output = await runJest(30, ['--detectOpenHandles', 'timers'])
-  assert.match(output, /Test Suites: 1 passed/)
-  assert.doesNotMatch(output, /open handle/)
+  // Each runs alone, because Jest only reports what has not been garbage-collected with its file.
+  for (const name of ['timers', 'handles']) {
+    const output = await runJest(30, ['--detectOpenHandles', name])
+    assert.match(output, /Test Suites: 1 passed/)
+    assert.doesNotMatch(output, /open handle/)
+  }
 })
 
 test('the unit tests of an application that uses quorlock pass under Vitest 5', async () => {

@@ -1,11 +1,11 @@
 // The locks that the callers of one instance hold, and the warnings about those that last too long.
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { quote } from '../errors/describe'
 import { formatLock } from '../errors/messages'
 import type { Emitter } from '../events/emitter'
 import { type LockRequest, lacksMaxHold } from '../options/request'
 import type { Settings } from '../options/settings'
+import { snapshotAsyncContext } from '../runtime/async-context'
 import type { Lease } from './lease'
 
 /** The age at which a lock without a `maxHold` is reported. The alert `LockForgotten` has the same limit. */
@@ -32,7 +32,7 @@ export class HeldLeases {
   readonly #emitter: Emitter
   readonly #leases: Lease[] = []
   /** A timer keeps the async context in which it was set, and with it a request and its body. */
-  readonly #runOutsideRequest = AsyncLocalStorage.snapshot()
+  readonly #runOutsideRequest = snapshotAsyncContext()
 
   #cancelSearch: (() => void) | null = null
   #cancelShutdownWarning: (() => void) | null = null

@@ -1,7 +1,6 @@
 // Writes the events of a Redlock to Nest's log: nodes that go up or down, switches to and from the fallback, lost
 // locks, warnings, and calls that got no lock. The last kind can come in floods, so it is throttled.
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { Logger, type LoggerService } from '@nestjs/common'
 import { type LockError, QuorumUnavailableError } from '../errors/classes'
 import { escapeControlChars } from '../errors/describe'
@@ -10,6 +9,7 @@ import { formatLock } from '../errors/messages'
 import { formatVotes } from '../errors/votes'
 import { callListener } from '../events/emitter'
 import type { Redlock } from '../redlock'
+import { snapshotAsyncContext } from '../runtime/async-context'
 import { now, systemClock } from '../runtime/clock'
 import { PARTS } from '../runtime/symbols'
 import { DEFAULT_NAME } from './tokens'
@@ -119,7 +119,7 @@ function createFailureLog(warn: WriteLog): FailureLog {
   let isThrottling = true
 
   // A timer keeps the async context in which it was set, and with it the refused request and its body.
-  const runOutsideRequest = AsyncLocalStorage.snapshot()
+  const runOutsideRequest = snapshotAsyncContext()
 
   const write = (error: LockError) => warn(`a call got no lock: ${error.detail}`)
   const beginPeriod = (key: ThrottleKey) => throttled.set(key, { since: now(), lastFailedAt: now(), count: 0 })
