@@ -32,7 +32,7 @@ import {
 import { ADDRESS_OPTIONS, NODE_OPTIONS, SENTINEL_OPTIONS } from './node-options'
 import { parseUrl } from './node-urls'
 import { type ForeignClient, fromClient, fromPlainObject, isRedisClient } from './redis-clients'
-import { PENDING_TLS_OPTIONS, parseTls } from './tls'
+import { parseTls } from './tls'
 
 /** Each list has one entry for each node, in the order in which the user gave the nodes. */
 export interface ParsedNodes {
@@ -305,7 +305,7 @@ function buildNodeConfig(label: string, fields: NodeFields, input: NodeInput = {
   } else if (input.tls !== undefined) {
     if (path !== undefined) throw invalidArgRedacted(`${label}.tls`, 'be absent for a socket path')
     assertNoOtherAddress(`${label}.tls`, input.tls, fields)
-    config.tls = parseTls(`${label}.tls`, typeof input.tls === 'function' ? PENDING_TLS_OPTIONS : input.tls)
+    config.tls = parseTls(`${label}.tls`, typeof input.tls === 'function' ? true : input.tls)
   } else if (tls) {
     config.tls = parseTls(`${label}.tls`, tls)
   }

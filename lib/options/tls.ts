@@ -29,6 +29,7 @@ const TLS_OPTIONS: readonly (keyof TlsOptions)[] = [
   'servername',
   'rejectUnauthorized',
   'checkServerIdentity',
+  'minVersion',
 ]
 
 /** The options of a socket of Node.js that change neither where it connects nor how it is encrypted. */
@@ -83,7 +84,6 @@ const IGNORED_TLS_OPTIONS = [
   'host',
   'maxVersion',
   'minDHSize',
-  'minVersion',
   'port',
   'secureProtocol',
 ]
@@ -92,8 +92,7 @@ export const ACCEPTED_TLS_OPTIONS = [...TLS_OPTIONS, ...IGNORED_TLS_OPTIONS]
 
 type PemKind = 'CERTIFICATE' | 'PRIVATE KEY'
 
-/** Stands in for the options that a `tls` function will return, whose `minVersion` can only be checked then. */
-export const PENDING_TLS_OPTIONS = { minVersion: 'TLSv1.2' }
+const TLS_VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3']
 
 /** Parses `true` or an object with TLS options, and applies the defaults of Node.js. */
 export function parseTls(name: string, value: unknown): TlsConfig {
@@ -110,14 +109,14 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
     throw argError(TypeError, 'ERR_INVALID_ARG_TYPE', name, expected, describeType(value))
   }
 
-  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, ...rest } = value
+  const { ca, cert, key, passphrase, servername, rejectUnauthorized, checkServerIdentity, minVersion, ...rest } = value
   const others = Object.fromEntries(Object.entries(rest).filter(([, option]) => option != null))
   if (others.pfx) throw invalidArgRedacted(name, 'have no option pfx (give tls.cert and tls.key)')
-  assertAllowsTls12(name, others)
   for (const ignored of IGNORED_TLS_OPTIONS) delete others[ignored]
   validateKnownOptions(name, others, TLS_OPTIONS)
 
   const config: Partial<TlsConfig> = {}
+  if (requiresTls13(name, minVersion, rest.secureProtocol)) config.tls13Only = true
   if (rejectUnauthorized !== undefined) {
     config.rejectUnauthorized = validateBoolean(`${name}.rejectUnauthorized`, rejectUnauthorized)
   }
@@ -142,15 +141,14 @@ function parseTlsOptions(name: string, value: unknown): Partial<TlsConfig> {
   return config
 }
 
-/** The addon cannot insist on TLS 1.3. As in Node.js, the options of a connection override the process's default. */
-function assertAllowsTls12(name: string, { minVersion, secureProtocol }: Record<string, unknown>): void {
-  const expected = 'allow TLSv1.2, which quorlock uses if the server offers no TLSv1.3'
-  if (minVersion === 'TLSv1.3') throw invalidArgRedacted(`${name}.minVersion`, expected)
+/** As in Node.js, the options of a connection override the process's default. */
+function requiresTls13(name: string, minVersion: unknown, secureProtocol: unknown): boolean {
+  if (!isSet(minVersion)) return !secureProtocol && loadNodeTls().DEFAULT_MIN_VERSION === 'TLSv1.3'
 
-  if (!minVersion && !secureProtocol && loadNodeTls().DEFAULT_MIN_VERSION === 'TLSv1.3') {
-    const advice = "--tls-min-v1.3 or tls.DEFAULT_MIN_VERSION forbids it: to make an exception, give 'TLSv1.2'"
-    throw invalidArgRedacted(`${name}.minVersion`, `${expected} (${advice})`)
+  if (!TLS_VERSIONS.includes(minVersion as string)) {
+    throw invalidArgRedacted(`${name}.minVersion`, "be 'TLSv1.3', 'TLSv1.2', 'TLSv1.1' or 'TLSv1'")
   }
+  return minVersion === 'TLSv1.3'
 }
 
 /**
@@ -257,9 +255,27 @@ function findUnlistedCaCerts(listed: string[]): string[] {
   if (!listed.every((pem) => extra.includes(pem))) return []
 
   // On Linux, 'system' covers OpenSSL's store, even if `--permission` keeps us from reading its files.
-  const candidates = new Set([...extra, ...getCACertificates('system'), ...readOpenSslStore()])
+  const stored = readOpenSslStore()
   const { context } = createSecureContext()
-  return [...candidates].flatMap((pem) => tryOrEmpty(() => (isTrustedBy(context, pem) ? [pem] : [])))
+  const candidates = [...new Set([...extra, ...getCACertificates('system'), ...stored])].flatMap((pem) =>
+    tryOrEmpty(() => findIssuer(context, pem)),
+  )
+
+  // Of several roots with one name, as during a rotation, the context only ever shows the first. That vouches for the
+  // others in the files of the store, provided that the store is in use.
+  const listedPems = normalizeCertificates(listed)
+  const isStoreInUse = candidates.some(({ issuer }) => !listedPems.includes(issuer.toString()))
+  const isNamesake = ({ pem, certificate, issuer }: Candidate) =>
+    isStoreInUse && stored.includes(pem) && certificate.subject === issuer.subject
+
+  return candidates.flatMap((it) => tryOrEmpty(() => (isNamesake(it) || isConfirmed(it) ? [it.pem] : [])))
+}
+
+/** A certificate that Node.js may trust, and the trusted authority that has the name of its issuer. */
+interface Candidate {
+  pem: string
+  certificate: X509Certificate
+  issuer: X509Certificate
 }
 
 /** The native part of a `SecureContext`. Its methods are undocumented, so without them, nothing is confirmed. */
@@ -269,14 +285,15 @@ interface NativeSecureContext {
   getIssuer(): Buffer | null
 }
 
-/** Whether the context trusts this very certificate, or has an authority that signed it as another authority. */
-function isTrustedBy(context: NativeSecureContext, pem: string): boolean {
+function findIssuer(context: NativeSecureContext, pem: string): Candidate[] {
   context.setCert(pem)
   const issuer = context.getIssuer()
-  if (issuer === null) return false
+  return issuer === null ? [] : [{ pem, certificate: new X509Certificate(pem), issuer: new X509Certificate(issuer) }]
+}
 
-  const certificate = new X509Certificate(pem)
-  return issuer.equals(certificate.raw) || (certificate.ca && certificate.verify(new X509Certificate(issuer).publicKey))
+/** Whether Node.js trusts this very certificate, or has an authority that signed it as another authority. */
+function isConfirmed({ certificate, issuer }: Candidate): boolean {
+  return issuer.raw.equals(certificate.raw) || (certificate.ca && certificate.verify(issuer.publicKey))
 }
 
 /** Files that cannot be read are skipped silently, as OpenSSL does. */

@@ -189,8 +189,7 @@ export interface TlsOptions {
   rejectUnauthorized?: boolean | undefined
 
   /**
-   * quorlock speaks TLS 1.2 and 1.3, and cannot be limited to 1.3, so `'TLSv1.3'` is an error. If that is the default of
-   * Node.js, as with `--tls-min-v1.3`, pass `'TLSv1.2'`.
+   * With `'TLSv1.3'`, a server that only has TLS 1.2 is refused. `'TLSv1.2'` and older versions allow 1.2 and 1.3.
    *
    * @default `tls.DEFAULT_MIN_VERSION`
    */

@@ -121,7 +121,7 @@ const IOREDIS_OPTIONS = [
     withTls({ [name]: 's3cret' }),
     new RegExp(`tls must .*${name}`),
   ]),
-  ['TLS 1.3 as the minimum version', withTls({ minVersion: 'TLSv1.3' }), /tls\.minVersion must/],
+  ['a misspelled version of TLS', withTls({ minVersion: 'TLS1.3' }), /tls\.minVersion must be 'TLSv1.3'/],
   ['a string as the tls option', () => ({ host, tls: 's3cret' }), /tls must be true/],
   ['a custom Connector class', () => ({ host, Connector: class {} }), /no option Connector/],
   ['the Sentinel role slave', () => ({ ...sentinelOptions(), role: 'slave' }), /role must be 'master'/],

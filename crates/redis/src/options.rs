@@ -136,4 +136,6 @@ pub struct TlsOptions {
     pub accept_any_name: bool,
     /// Switches verification off, like `rejectUnauthorized: false` in Node.js.
     pub danger_accept_invalid_certs: bool,
+    /// Refuses a server that only has TLS 1.2.
+    pub tls13_only: bool,
 }

@@ -17,7 +17,11 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, InconsistentKeys, RootCertStore, SignatureScheme};
+use rustls::version::TLS13;
+use rustls::{
+    CertificateError, ClientConfig, DEFAULT_VERSIONS, DigitallySignedStruct, InconsistentKeys, RootCertStore,
+    SignatureScheme,
+};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
@@ -28,8 +32,11 @@ use crate::poison::IgnorePoison;
 
 pub(crate) const NO_TLS_MESSAGE: &str = "the server does not use TLS";
 
+const OLD_VERSION_MESSAGE: &str = "the server's version of TLS is too old: it needs 1.2, or 1.3 if tls.minVersion or \
+                                   --tls-min-v1.3 says so";
+
 /// Pairs of a phrase in an error of rustls, and the explanation that users get instead. The first match wins.
-const ERROR_HINTS: [(&str, &str); 10] = [
+const ERROR_HINTS: [(&str, &str); 12] = [
     // Without extensions, `openssl x509 -req` issues X.509 version 1 certificates, which rustls cannot parse.
     ("UnsupportedCertVersion", "the certificate has version 1: give it a subjectAltName, which makes it version 3"),
     (
@@ -56,6 +63,8 @@ const ERROR_HINTS: [(&str, &str); 10] = [
         "the server accepts no cipher, curve or type of key that the client has, or wants a client certificate: see \
          TLS in docs/reference/errors.md",
     ),
+    ("ProtocolVersion", OLD_VERSION_MESSAGE),
+    ("ServerTlsVersionIsDisabled", OLD_VERSION_MESSAGE),
     ("CaUsedAsEndEntity", "the certificate has CA:TRUE, as only authorities should: add it to tls.ca, or replace it"),
     (
         "CertificateRequired",
@@ -112,7 +121,8 @@ fn tls_error(message: impl Into<Arc<str>>) -> NodeError {
 fn build_config(options: &TlsOptions, fallback_names: Vec<ServerName<'static>>) -> Result<ClientConfig, NodeError> {
     #[expect(deprecated, reason = "no post-quantum algorithms; the provider that has them is banned in deny.toml")]
     let provider = Arc::new(ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
+    let versions = if options.tls13_only { &[&TLS13] } else { DEFAULT_VERSIONS };
+    let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions);
     let builder = builder.map_err(|error| tls_error(format!("protocol versions: {error}")))?;
 
     let trust_store = match (&options.ca, options.danger_accept_invalid_certs) {
