@@ -29,6 +29,7 @@ import {
 } from './keys'
 import { findMistypedKeyHint } from './mistyped-key'
 import { connectNodes } from './nodes'
+import { findHeldElsewhereHint } from './other-prefixes'
 import { formatDefinitions, formatDuration, print } from './print'
 import { deleteTicket, formatFreeAt, type Outcome, revoke, revokeReader } from './revoke'
 
@@ -64,7 +65,7 @@ export const command: Command<UnlockOptions> = {
   },
   exitCodes: {
     0: 'the lock was force-released, or the key is free and there is no --id',
-    1: 'nothing was changed: not confirmed, not a lock, wrong key, id or permit, or another holder',
+    1: 'nothing was changed: not confirmed, not a lock, wrong key, prefix, id or permit, or another holder',
     2: 'fewer than a majority of the nodes could be changed',
   },
   run,
@@ -90,7 +91,7 @@ async function unlock(
   keyspace: Keyspace,
   states: KeyState[],
   target: Target,
-  options: UnlockOptions,
+  options: CommonOptions & UnlockOptions,
 ): Promise<Outcome & { permit?: number }> {
   const { nodes } = target
 
@@ -103,7 +104,7 @@ async function unlock(
   }
 
   const taken = inspectPermits(states, await readServerTime(nodes))
-  if (taken.length === 0) return explainFreeKey(keyspace, target)
+  if (taken.length === 0) return explainFreeKey(keyspace, target, options.prefix !== undefined)
 
   const choice = chooseLock(taken, target)
   if ('refusal' in choice) return { code: 1, text: choice.refusal }
@@ -121,14 +122,17 @@ async function unlock(
 }
 
 /** There is nothing to revoke. Checks whether the operator may have meant another key or prefix. */
-async function explainFreeKey(keyspace: Keyspace, target: Target): Promise<Outcome> {
+async function explainFreeKey(keyspace: Keyspace, target: Target, isPrefixGiven: boolean): Promise<Outcome> {
   const { nodes, name, id } = target
 
-  const mistypedKeyHint = await findMistypedKeyHint(keyspace, name)
-  if (mistypedKeyHint !== undefined) return { code: 1, text: mistypedKeyHint }
+  const hint =
+    (await findMistypedKeyHint(keyspace, name)) ??
+    (await findClusterHint(nodes)) ??
+    (await findHeldElsewhereHint(target, name, isPrefixGiven))
+  if (hint !== undefined) return { code: 1, text: hint }
   if (looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock') }
 
-  const lines = ['The key is free.', await findClusterHint(nodes), await findOtherPrefixHint(target)]
+  const lines = ['The key is free.', await findOtherPrefixHint(target)]
   const text = lines.filter((line) => line !== undefined).join('\n')
 
   // The lock with that id may have ended, but it may just as well be held under another key or prefix.

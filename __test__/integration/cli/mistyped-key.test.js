@@ -8,6 +8,7 @@ const { Cluster, useCluster } = require('../../../testbed/cluster')
 const { waitFor } = require('../../../testbed/wait')
 const { waitUntilOnAllNodes } = require('../../faults/fault')
 const { connectAllNodes, uniqueKey } = require('../../helpers/quorlock')
+const { startSharded } = require('../../helpers/topologies')
 const { quorlock } = require('./command')
 
 const TTL = 60_000
@@ -77,4 +78,43 @@ test('list suggests --prefix if it finds nothing, unless its pattern covers all 
 
   await lock.release()
   assert.equal(await list(), 'There are no locks.\n')
+})
+
+test('unlock exits with 1 and names the prefix if the key is only held under another one', async (t) => {
+  const cluster = await Cluster.start(1)
+  t.after(() => cluster.stop())
+  const unlock = (...words) => quorlock(cluster.urls, 'unlock', ...words, '--yes')
+  const [shop, blog] = await Promise.all(
+    ['shop:', 'blog:'].map((keyPrefix) => connectAllNodes(t, cluster.urls, { keyPrefix })),
+  )
+  const lock = await shop.acquire('lock:a', TTL)
+  await blog.acquire('lock:b', TTL)
+  await cluster.all('SET', 'shop:data', 'no lock')
+  await waitFor(
+    async () => (await cluster.servers[0].command('EXISTS', 'shop::quorlock:nodes', 'blog::quorlock:nodes')) === 2,
+  )
+
+  for (const words of [[], ['--prefix', 'shpo:'], ['--id', lock.id]]) {
+    const { code, stdout } = await unlock('lock:a', ...words)
+    assert.equal(code, 1, stdout)
+    assert.match(stdout, /only held under the keyPrefix "shop:"\. Pass .* --prefix/)
+  }
+  for (const words of [['lock:a', '--prefix', 'blog:'], ['lock:free'], ['data']]) {
+    const { code, stdout } = await unlock(...words)
+    assert.equal(code, 0, stdout)
+  }
+  await lock.extend()
+})
+
+test('unlock does not call a key free on a Redis Cluster, unless it has been told where the locks are', async (t) => {
+  const { servers } = await startSharded(t)
+  const redlock = await connectAllNodes(t, servers[0].url, { sharded: true, keyPrefix: 'shop:' })
+  const lock = await redlock.acquire('lock:a', TTL)
+  const unlock = ({ url }, ...words) => quorlock([url], 'unlock', 'lock:a', ...words, '--yes')
+
+  for (const server of servers) assert.notEqual((await unlock(server)).code, 0)
+  await waitFor(async () =>
+    /only held under the keyPrefix "shop:"/.test((await unlock(servers[0], '--sharded')).stdout),
+  )
+  await lock.extend()
 })
