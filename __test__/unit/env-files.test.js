@@ -14,6 +14,10 @@ const pool = { connect() {}, totalCount: 0 }
 for (const [prefix, cause] of [
   ['"shop:"', 'quote'],
   ["'shop:'", 'quote'],
+  ['shop:"prod":', 'quote'],
+  ["shop:'prod':", 'quote'],
+  ["shop'prod':", 'quote'],
+  ['{“prod”}:', 'quote'],
   ['shop:\r', 'carriage return'],
   ['shop:\n', 'line break'],
   ['\ufeffshop:', 'invisible'],
@@ -36,6 +40,7 @@ test('the refusal of a prefix does not print the comment or the lines that have 
 test("an unusual prefix is kept if it is well-formed, a client's own, or for locks in memory", () => {
   for (const options of [
     { nodes, keyPrefix: "bob's shop:" },
+    { nodes, keyPrefix: 'l’été:' },
     { nodes: { host: '127.0.0.1', port: 1, keyPrefix: 'shop ' }, keyPrefix: 'shop ' },
     { nodes: 'memory', keyPrefix: 'shop ' },
   ]) {

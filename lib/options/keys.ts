@@ -20,13 +20,16 @@ export const RESERVED_INFIX = 'quorlock:'
 /** A UTF-16 code unit takes at most this many bytes in UTF-8, so we need not count the bytes of a short key. */
 const MAX_BYTES_PER_UNIT = 3
 
+/** Any quote but an apostrophe within a word, since a variable may stand anywhere in a prefix. */
+const QUOTE = /["`“”]|(?<![\p{L}\p{M}\p{N}])['‘’]|['‘’](?![\p{L}\p{N}])/u
+
 /** What one reader of an env file leaves in a value and another removes. The first match names the cause. */
 const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])[] = [
   [/\r/, 'not contain a carriage return, which a file with Windows line endings (CRLF) leaves behind'],
   [/\n/, 'not contain a line break, which a value that is read from a file often ends with'],
   [/[\p{Cc}\u200b\ufeff]/u, 'not contain an invisible character, such as a tab or a byte order mark'],
   [/^\s|\s$/, 'not begin or end with a space'],
-  [/^["'`‘’“”]|["'`‘’“”]$/, 'not begin or end with a quote, which docker run --env-file does not remove'],
+  [QUOTE, 'not contain a quote, which docker run --env-file does not remove'],
   [/\s#/, 'not contain " #", which begins a comment in an env file'],
 ]
 
