@@ -9,7 +9,7 @@ import { closedError, lostBeforeUseError, ticketWastedError } from '../errors/me
 import { validateCallback } from '../errors/validate'
 import type { Lease } from '../lock/lease'
 import { type LockCallback, Refusal } from '../lock/source'
-import { DEFAULT_HOLD_OPTIONS, type LockRequest, lacksMaxHold, parseRequest } from '../options/request'
+import { DEFAULT_HOLD_OPTIONS, type LockRequest, parseRequest } from '../options/request'
 import { getTryPeriodMs, withWait } from '../options/retry'
 import { getAbortReason } from '../runtime/abort-listeners'
 import { loadNative } from '../runtime/load-native'
@@ -19,8 +19,8 @@ import { withDeferredRelease } from './defer-release'
 
 /** We cannot see the end of such a lock, and hooks do fail to fire, for example when a client leaves or a connection breaks. */
 const DEFERRED_MAX_HOLD =
-  'be set beside deferRelease, on the call or the instance, because the lock would be renewed for ever if `release` were ' +
-  'never called. Choose a time that covers your work, like maxHold: 30_000, or Infinity'
+  'be set beside deferRelease, in the same call, because the lock would be renewed for ever if `release` were never ' +
+  'called. Choose a time that covers your work, like maxHold: 30_000, or Infinity'
 
 /** Only `tryWithLock` can resolve with undefined in place of the callback's result. */
 export function withLock<T>(
@@ -35,10 +35,12 @@ export function withLock<T>(
     validateCallback(fn)
     const request = parseRequest(context.settings, method, key, ttl, options)
 
-    const { deferRelease, throwIfLost } = request.holdOptions
+    const { deferRelease, throwIfLost, maxHold } = request.holdOptions
     if (deferRelease === undefined) return runWithLock(context, request, fn)
 
-    if (lacksMaxHold(request, context.settings)) throw invalidArgRedacted('maxHold', DEFERRED_MAX_HOLD)
+    // `Infinity` on the instance is meant for long work elsewhere, and says nothing about this call.
+    const isUnlimited = request.renew && maxHold === undefined && context.settings.native.maxHold === Infinity
+    if (isUnlimited) throw invalidArgRedacted('maxHold', DEFERRED_MAX_HOLD)
 
     // The caller has its result before the lock ends, so `withDeferredRelease` applies `throwIfLost` itself.
     const holding = { ...request, holdOptions: { ...request.holdOptions, throwIfLost: false } }

@@ -425,7 +425,7 @@ for (const [name, Locked, method] of [
 
     const mock = { [method]: (_key: string, ttl: number, _fn: unknown, options: object) => ({ ttl, options }) }
     // A decorator cannot know whether its instance has the maxHold that deferRelease needs.
-    const redlock = new TestRedlock({ maxHold: Infinity })
+    const redlock = new TestRedlock({ maxHold: 60_000 })
     t.after(() => redlock.close({ timeout: 0 }))
 
     for (const pair of Object.keys(values).flatMap((one) => Object.keys(values).map((other) => [one, other]))) {

@@ -9,19 +9,21 @@ const { open, outcome } = require('./helpers')
 
 const never = () => {}
 
-test('a renewed lock with `deferRelease` needs a `maxHold`, on the call or on the instance', async (t) => {
+test('a renewed lock with `deferRelease` needs a `maxHold`, on the call, or a finite one on the instance', async (t) => {
   const redlock = open(t)
-  for (const method of ['withLock', 'tryWithLock']) {
-    await assert.rejects(redlock[method]('key', 1000, assert.fail, { deferRelease: never }), {
-      code: 'ERR_INVALID_ARG_VALUE',
-      message: /^maxHold must be set beside deferRelease.* for ever/,
-    })
+  for (const instance of [redlock, open(t, { maxHold: Infinity })]) {
+    for (const method of ['withLock', 'tryWithLock']) {
+      await assert.rejects(instance[method]('key', 1000, assert.fail, { deferRelease: never }), {
+        code: 'ERR_INVALID_ARG_VALUE',
+        message: /^maxHold must be set beside deferRelease, in the same call, .* for ever/,
+      })
+    }
   }
   assert.equal(await redlock.isLocked('key'), false)
 
   assert.equal(await redlock.withLock('a', 1000, () => 1, { deferRelease: never, maxHold: Infinity }), 1)
   assert.equal(await redlock.withLock('b', 1000, () => 2, { deferRelease: never, renew: false }), 2)
-  assert.equal(await open(t, { maxHold: Infinity }).withLock('c', 1000, () => 3, { deferRelease: never }), 3)
+  assert.equal(await open(t, { maxHold: 30_000 }).withLock('c', 1000, () => 3, { deferRelease: never }), 3)
 })
 
 test('if `deferRelease` releases early, the lock is still held until the callback has ended', async (t) => {
