@@ -25,7 +25,7 @@ import { DEFAULT_NAME, getRedlockToken } from './tokens'
  */
 export interface ProvidedRedlock
   extends Pick<Redlock, 'withLock' | 'tryWithLock'>,
-    Partial<Pick<Redlock, 'runAsLeader' | 'close' | 'maxTtl'>> {
+    Partial<Pick<Redlock, 'runAsLeader' | 'inspectLock' | 'close' | 'maxTtl'>> {
   readonly hasFallback?: boolean
 }
 

@@ -97,6 +97,20 @@ test("each replica publishes one diagnostics message for a tick, under the job's
   assert.deepEqual(released, ['lock:job:report released'])
 })
 
+test('the warning about a skipped tick names the key, the holder, the age and the id of the lock in its way', async (t) => {
+  const nodes = (await servers(t)).map(({ url }) => url)
+  const { state, addReplica } = createReplicas(t, { nodes, ...PATIENT })
+  const { app, fire, logger } = await addReplica()
+  const { id } = await app.get(RedlockService).acquire('lock:job:report', 60_000, { wait: 60_000 })
+
+  fire()
+  const findWarning = () => logger.problems.find((line) => line.includes('was skipped'))
+  await waitFor(findWarning)
+  const holder = `held by \\S+@\\S+:${process.pid} for \\d+ s with id ${id}`
+  assert.match(String(findWarning()), new RegExp(`still holds its lock "lock:job:report", ${holder} `))
+  assert.equal(state.runs, 0)
+})
+
 test('while Redis is unreachable, a tick fails, or runs under the lock of a fallback, with one diagnostics message', async (t) => {
   const options = { nodes: `redis://127.0.0.1:${await freePort()}`, wait: 0 }
   const acquired = recordMessages(t, 'quorlock:acquire')

@@ -333,7 +333,7 @@ test('a long run keeps its lock, and the ticks that are due meanwhile are skippe
   assert.deepEqual([runs, locks], [['12:20:00'], [['lock:job:job', true]]])
   assert.match(
     getProblems().join('\n'),
-    /^.* a tick of Job\.run was skipped, because another run still holds its lock$/,
+    /^.* a tick of Job\.run was skipped, because another run still holds its lock "lock:job:job", held by this process with id \w{32}$/,
   )
 
   await pass(20 * MINUTE)

@@ -20,6 +20,7 @@ import { findProviders } from '../find-providers'
 import { trackTick, validateJobs } from '../jobs'
 import { callWithLockContext } from '../lock-context'
 import { isShuttingDown } from '../shared-state'
+import { describeHeldLock } from './describe-holder'
 import { findTick, type Tick } from './find-tick'
 
 /** How far the clocks of the processes may be apart. */
@@ -108,7 +109,7 @@ async function runOnce(
     switch (await claimTick(redlock, job, tick)) {
       case 'won':
         await tryToRun(ttl, { maxHold })
-        if (!hasStarted) warnOfSkip('another run still holds its lock')
+        if (!hasStarted) warnOfSkip(`another run still holds its lock ${await describeHeldLock(redlock, key)}`)
         break
       case 'lost':
         break
