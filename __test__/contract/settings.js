@@ -12,12 +12,11 @@ const { freePort } = require('../../testbed/ports')
 
 const getUnreachableUrls = () => Promise.all([1, 2, 3].map(async () => `redis://127.0.0.1:${await freePort()}`))
 
-/** The rules of the command in SECURITY.md, and those that the page adds for read locks. */
+/** The rules of the command in SECURITY.md. */
 function readDocumentedAcl() {
   const page = fs.readFileSync(path.join(__dirname, '../../SECURITY.md'), 'utf8')
   const [, rules] = page.match(/^ACL SETUSER \S+ on >\S+ (.+)$/m)
-  const [, forReadLocks] = page.match(/with \[`shared: true`\].*: add `(.+)`/)
-  return `${rules} ${forReadLocks}`.split(' ')
+  return rules.split(' ')
 }
 
 /** Gives the servers a user with the documented ACL, and returns the nodes by which it logs in. */
@@ -139,4 +138,4 @@ const settings = {
 /** The others are left to the nightly run. */
 const SETTINGS_IN_CI = ['the documented ACL', 'an idle fallback', 'an active fallback']
 
-module.exports = { addDocumentedUser, SETTINGS_IN_CI, settings }
+module.exports = { addDocumentedUser, readDocumentedAcl, SETTINGS_IN_CI, settings }

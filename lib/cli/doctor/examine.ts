@@ -5,16 +5,14 @@ import {
   getFailure,
   getFailureMessage,
   type InfoFields,
-  isErrorReply,
   isInCluster,
   parseInfoFields,
   parseTimeReply,
-  type Reply,
   send,
 } from '../../admin/connection'
-import { loadNative } from '../../runtime/load-native'
 import type { MembershipNode } from '../membership'
 import { type ConnectedProcesses, parseConnectedProcesses } from '../processes'
+import { type DeniedCommand, findDeniedCommands } from './permissions'
 
 const INFO_SECTIONS = ['server', 'memory']
 
@@ -45,8 +43,8 @@ export interface ExaminedNode extends MembershipNode {
   clientWarnings?: ServerWarning[]
   /** Why a lock could not be acquired, extended or released. */
   lockError?: NodeFailure | undefined
-  /** Why a try-lock could not find out that a key is held. */
-  readError?: NodeFailure | undefined
+  /** The commands that this user may not run, although a plain lock on a free key works. */
+  deniedCommands?: DeniedCommand[]
   /** Why waiters would get no notifications, and would have to poll. */
   notifyError?: NodeFailure | undefined
   /** Why a lock with a fencing token could not be acquired. */
@@ -74,7 +72,7 @@ export async function examineNode(node: ExaminedNode, prefixes: string[]): Promi
       node.notifyError ??= polling
       node.fencingError ??= fencing
       if (refusal !== undefined) break
-      node.readError ??= await findReadError(node, prefix)
+      if (!node.deniedCommands?.length) node.deniedCommands = await findDeniedCommands(node, prefix)
     }
 
     // The queries failed although a client can use the node. A proxy may have closed the connection because of a
@@ -94,16 +92,6 @@ export async function examineNode(node: ExaminedNode, prefixes: string[]): Promi
       node.failure = failure
     }
   }
-}
-
-/** Sends the commands with which a try-lock reads who holds a key. An ACL denies them whether or not the key exists. */
-async function findReadError(node: ExaminedNode, prefix: string): Promise<NodeFailure | undefined> {
-  const key = `${prefix}${loadNative().PROBE_INFIX}read`
-  // If the connection fails, `send` records that in the node.
-  const replies: Reply[] = await send(node, ['GETRANGE', key, 0, 0], ['PTTL', key]).catch(() => [])
-
-  const refusal = replies.find(isErrorReply)
-  return refusal && { code: refusal.code, message: refusal.error }
 }
 
 /** NaN if the server does not report its uptime. */

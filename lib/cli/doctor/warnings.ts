@@ -51,18 +51,21 @@ function checkRoundTrip({ state, rttMs = 0 }: DiagnosedNode): string[] {
   ]
 }
 
-function checkPermissions({ state, lockError, readError, notifyError, fencingError }: DiagnosedNode): string[] {
+function checkPermissions({
+  state,
+  lockError,
+  deniedCommands = [],
+  notifyError,
+  fencingError,
+}: DiagnosedNode): string[] {
   const messages: string[] = []
 
   if (lockError !== undefined && isKeyPermissionError(lockError)) {
     messages.push(`may refuse locks. This user could not acquire a test lock: ${formatFault(lockError)}`)
   }
 
-  if (readError !== undefined) {
-    messages.push(
-      'does not say who holds a key with these credentials, so a try-lock on a held key fails as in an outage. ' +
-        `Allow GETRANGE and PTTL: ${formatFault(readError)}`,
-    )
+  for (const { name, consequence, failure } of deniedCommands) {
+    messages.push(`denies a command with these credentials, so ${consequence}. Allow ${name}: ${formatFault(failure)}`)
   }
 
   if (state === 'up' && notifyError !== undefined && lockError === undefined) {
