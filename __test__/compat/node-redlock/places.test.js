@@ -211,3 +211,28 @@ describe('a lock that only one of the two live nodes has', () => {
     assert.equal(attempts, 1)
   })
 })
+
+describe('a server that replies with an error', () => {
+  const one = useCluster(1)
+
+  for (const [code, setting] of [
+    ['OOM', 'maxmemory'],
+    ['READONLY', 'min-replicas-to-write'],
+  ]) {
+    test(`fails a call with retryCount: 0 after one attempt (${code})`, async (t) => {
+      const [server] = one.servers
+      const redlock = new replacement(await connectIoredis(t, one.urls), { retryCount: 0 })
+      await (await redlock.acquire([uniqueKey()], 30_000)).release()
+      await server.command('CONFIG', 'SET', setting, 1)
+      t.after(() => server.command('CONFIG', 'SET', setting, 0))
+
+      let attempts = 0
+      const count = ({ attempts: made }) => (attempts += made)
+      subscribe('quorlock:acquire', count)
+      t.after(() => unsubscribe('quorlock:acquire', count))
+
+      await assert.rejects(redlock.acquire([uniqueKey()], 30_000), { name: 'ExecutionError' })
+      assert.equal(attempts, 1)
+    })
+  }
+})

@@ -22,6 +22,9 @@ import type {
 } from './types'
 import { toBluebird, type Version } from './version'
 
+/** The faults of a server that is away or not ready yet. Any other is an error reply, which redlock counts as a vote. */
+const SILENT_CODES = new Set<Vote['code']>(['CONNECT', 'TIMEOUT', 'LOADING', 'CLUSTERDOWN', 'QUARANTINED'])
+
 /** The largest finite `wait` that quorlock accepts, which is almost 25 days. */
 const LONGEST_MS = 2 ** 31 - 1
 
@@ -298,11 +301,14 @@ export class Redlock extends EventEmitter {
 }
 
 /**
- * Whether an attempt has failed only for lack of votes. That of redlock would not have ended yet, because its clients hold
+ * Whether an attempt has failed only for lack of replies. That of redlock would not have ended yet, because its clients hold
  * a command back until they have reconnected, or until a cluster is up.
  */
 function isUnanswered(error: unknown): boolean {
-  return error instanceof QuorumUnavailableError && !error.votes.some(({ vote }) => vote === 'refused')
+  if (!(error instanceof QuorumUnavailableError) || error.votes.some(({ vote }) => vote === 'refused')) return false
+
+  const errorReplies = error.votes.filter(({ code }) => code !== undefined && !SILENT_CODES.has(code))
+  return errorReplies.length < error.votes.length / 2
 }
 
 /** Keeps the settings that are numbers, so that any other value leaves the default in place. */
