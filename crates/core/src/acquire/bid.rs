@@ -150,8 +150,9 @@ impl Acquisition {
         log_call!(context.call, &self.params.keys, InheritsBid);
 
         self.contended |= other.contended;
-        // What the other call has seen may be from before this one began, but their place in a queue is current.
-        self.is_behind_others |= self.is_blocking() && other.bid.remote.has_position();
+        // What the other call has seen may be from before this one began, unless they still wait in a queue for it.
+        self.is_behind_others |=
+            self.is_blocking() && other.bid.remote.has_position() && other.waits_for_busy_key(context.common);
         self.is_follower = false;
 
         core::mem::swap(&mut self.bid, &mut other.bid);

@@ -95,14 +95,15 @@ impl Acquisition {
     /// Whether one of these shows that others want the key:
     ///
     /// - The call [is behind others](Self::is_behind_others) in a queue.
-    /// - A remote queue has had no permit for it, and it has seen one held. A waiter only reads the permits that it
+    /// - A remote queue has had no permit for it, or too few for its process, and it has seen one held. A waiter only reads the permits that it
     ///   requests, so it takes the node's word for the rest.
     /// - The nodes have refused it, and an ACL keeps them from naming the holder.
     fn has_seen_demand(&self, context: &EngineContext) -> bool {
         let has_seen_permit_held = || context.local_queues.has_seen_permit_held(&self.queues, self.accepted_evidence());
+        let lacked_permit = self.bid.was_queued_without_permit || context.local_queues.has_seen_shortage(&self.queues);
 
         self.is_behind_others
-            || (self.bid.was_queued_without_permit && has_seen_permit_held())
+            || (lacked_permit && has_seen_permit_held())
             || self.failed_tally().is_some_and(Tally::has_unreadable_key)
     }
 
@@ -120,8 +121,9 @@ impl Acquisition {
         self.bid.was_queued_without_permit = true;
     }
 
-    pub(crate) fn was_queued_without_permit(&self) -> bool {
-        self.bid.was_queued_without_permit
+    /// Whether the followers of this call wait for a semaphore whose queue has had no permit for their process.
+    pub(crate) fn waits_for_full_semaphore(&self, context: &EngineContext) -> bool {
+        self.bid.was_queued_without_permit && self.waits_for_busy_key(context)
     }
 
     /// Whether the calls behind this one in a local queue wait for a busy key, and not for the end of a split vote.

@@ -16,6 +16,8 @@ use crate::time::{Instant, is_due};
 /// A waiter refreshes its entry in a remote queue at least this often, in case the entry has been lost. Each refresh
 /// also renews the queue, which expires after a minute.
 const QUEUE_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// A call that was notified of a permit beyond its limit enqueues itself again after this time.
+const REENQUEUE_DELAY: Duration = Duration::from_millis(20);
 
 /// How often a call has tried again.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -330,9 +332,9 @@ impl Acquisition {
     pub(crate) fn delay_enqueue(&mut self, context: &mut CallContext<'_>) -> NextAction {
         self.bid.remote.on_unusable_offer(context.common);
         if self.is_asleep() {
+            self.wake_by(SleepTimer::QueueCheck, context.now() + REENQUEUE_DELAY);
             self.bid.remote.on_skipped();
         }
-        self.refresh_doubtful_entry(context.now());
         NextAction::Wait(self.timer())
     }
 
@@ -354,10 +356,11 @@ impl Acquisition {
         reply: &Reply,
     ) -> NextAction {
         // Even a reply that the call no longer waits for counts towards its verdict.
-        if let Reply::Enqueued(status) = reply
-            && status.free_permits.is_empty()
-        {
-            self.note_queue_position(status.ahead, round);
+        if let Reply::Enqueued(status) = reply {
+            context.common.local_queues.note_free_permits(&self.queues, status.free_permits.len());
+            if status.free_permits.is_empty() {
+                self.note_queue_position(status.ahead, round);
+            }
         }
         if round != self.bid.round_number || !self.is_asleep() {
             return NextAction::Wait(self.timer());

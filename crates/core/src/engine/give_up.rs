@@ -53,7 +53,7 @@ impl Engine {
         // This process leaves an eligible call a permit, so its holders prove nothing, and only its delegate can tell.
         if acquisition.params.mode.is_semaphore() && local_queues.is_eligible(call, &acquisition.queues) {
             let delegate = local_queues.delegate(&acquisition.queues).and_then(|delegate| self.slots.get(delegate));
-            return matches!(delegate, Some(SlotState::Acquiring(delegate)) if delegate.was_queued_without_permit());
+            return matches!(delegate, Some(SlotState::Acquiring(delegate)) if delegate.waits_for_full_semaphore(&self.context));
         }
         self.find_local_holder(call, acquisition).is_some() || self.is_behind_busy_waiter(call, acquisition)
     }

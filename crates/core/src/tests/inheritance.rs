@@ -2,7 +2,7 @@
 
 use super::fixture::{Fixture, OTHER_LOCK, long_wait, ms, multi_key, params};
 use super::processes::Processes;
-use crate::{AcquireParams, ClientEventKind, EngineInput, LockMode, RetryPolicy, SlotIndex};
+use crate::{AcquireParams, ClientEventKind, EngineInput, LockId, LockMode, RetryPolicy, SlotIndex};
 
 const CANCELLED: ClientEventKind = ClientEventKind::Cancelled;
 const GRANTED: ClientEventKind = ClientEventKind::Granted;
@@ -173,4 +173,38 @@ fn an_heir_that_polls_begins_with_its_own_backoff() {
 
     processes.advance(ms(51));
     assert_eq!(processes.take_grants(), [(1, heir)]);
+}
+
+/// Two calls with a wait of 100 and 50 ms find a vote that three rivals have split, and that ends after 200 ms.
+fn wait_in_split_vote(limit: usize) -> (Processes, [SlotIndex; 2]) {
+    let mut processes = Processes::new(1);
+    let expiry = processes.fixtures[0].now + ms(200);
+    for (node, rival) in processes.nodes.iter_mut().zip(1..) {
+        for key in ["k", "k:quorlock:permit:1"] {
+            node.set(key, LockId::from_bits(rival, rival), expiry);
+        }
+    }
+
+    let calls = [100, 50].map(|wait_ms| {
+        let retry = RetryPolicy::new(ms(wait_ms), ms(50), ms(1000));
+        processes.acquire(0, AcquireParams { retry, ..with_mode(LockMode::from_limit(limit)) })
+    });
+    (processes, calls)
+}
+
+#[test]
+fn an_heir_does_not_take_a_place_in_the_queue_for_a_holder() {
+    let (mut processes, [first, heir]) = wait_in_split_vote(1);
+    processes.on(0, |fixture| fixture.step(EngineInput::Cancel { slot: first }));
+
+    processes.advance(ms(400));
+    assert_eq!(processes.take_grants(), [(0, heir)]);
+}
+
+#[test]
+fn a_follower_does_not_take_the_place_of_its_delegate_for_a_holder() {
+    let (mut processes, [_, follower]) = wait_in_split_vote(2);
+
+    processes.advance(ms(400));
+    assert!(processes.take_grants().contains(&(0, follower)));
 }

@@ -5,7 +5,8 @@ use core::assert_matches;
 use super::fixture::{CONTENDED, Fixture, OTHER_LOCK, config, long_wait, ms, params, single_attempt};
 use super::processes::Processes;
 use crate::{
-    AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, SlotIndex,
+    AcquireParams, ChannelId, ClientEventKind, Config, EngineInput, LockId, LockMode, Notification, RetryPolicy,
+    SlotIndex,
 };
 
 /// A call that waits for one of `limit` permits.
@@ -344,4 +345,62 @@ fn a_waiter_that_is_offered_a_permit_beyond_its_limit_stays_in_the_queue() {
 
     processes.release(holders[0]);
     assert_eq!(processes.take_grants(), [(1, waiter)]);
+}
+
+#[test]
+fn a_waiter_that_is_offered_a_permit_beyond_its_limit_is_soon_back_in_the_queue() {
+    let mut processes = Processes::new(3);
+    let holders = [(); 2].map(|()| {
+        processes.acquire(0, semaphore(2));
+        processes.take_only_grant()
+    });
+    let waiter = processes.acquire(1, semaphore(2));
+    processes.advance(ms(1200));
+
+    processes.acquire(2, semaphore_no_wait(3));
+    let other = processes.take_only_grant();
+    processes.release(other);
+    processes.frozen.push(2);
+    processes.advance(ms(21));
+
+    processes.release(holders[0]);
+    assert_eq!(processes.take_grants(), [(1, waiter)]);
+}
+
+#[test]
+fn followers_for_which_too_few_permits_were_free_give_up_without_asking_the_nodes() {
+    const LIMIT: usize = 8;
+    let mut processes = Processes::new(2);
+    processes.acquire(1, semaphore(LIMIT));
+    processes.take_only_grant();
+    let holders: Vec<_> = (1..LIMIT)
+        .map(|_| {
+            processes.acquire(0, semaphore(LIMIT));
+            processes.take_only_grant()
+        })
+        .collect();
+    let [delegate, _] = [(); 2].map(|()| processes.acquire(1, semaphore(LIMIT)));
+    let retry = RetryPolicy::new(ms(2100), ms(50), ms(1000));
+    let follower = processes.acquire(1, AcquireParams { retry, ..semaphore(LIMIT) });
+    processes.advance(ms(2099));
+
+    // The first delegate gets a permit, and the next has not heard from the queue when the follower's wait ends.
+    processes.on(0, |fixture| {
+        fixture.step(EngineInput::Release { slot: holders[0].1 });
+        fixture.settle();
+    });
+    let events = processes.on(1, |fixture| {
+        for node in 0..3 {
+            for (waiter, key) in fixture.nodes[node].take_notifications() {
+                fixture.step(EngineInput::Notified { node, notification: Notification { waiter, key } });
+            }
+        }
+        let rounds = [0, 1, 2].map(|node| fixture.take_requests(node));
+        for (node, requests) in rounds.iter().enumerate() {
+            requests.iter().for_each(|request| fixture.execute(node, request));
+        }
+        fixture.advance(ms(1));
+        fixture.drain_events()
+    });
+    assert_eq!(events, [(delegate, ClientEventKind::Granted), (follower, CONTENDED)]);
 }

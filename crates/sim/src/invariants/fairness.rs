@@ -57,12 +57,11 @@ impl Simulation {
             for mask in self.calls.key_masks.clone().into_iter().filter(|mask| mask & key_mask != 0) {
                 // Later calls, such as the final probes, may be waiting for their own process and not for the others.
                 let first_waiter = self.waiters().find(|call| call.op.process == rival);
-                let is_overtaken = !is_excused
-                    && first_waiter
-                        .is_some_and(|call| call.op.keys == mask && !call.is_probe && !self.is_losing_races(call));
+                let overtaken = first_waiter.filter(|call| !is_excused && call.op.keys == mask && !call.is_probe);
+                let increment = overtaken.map(|call| u32::from(!self.is_losing_races(call)));
 
                 let counter = &mut self.processes[rival].overtake_counts[usize::from(mask)];
-                *counter = if is_overtaken { *counter + 1 } else { 0 };
+                *counter = increment.map_or(0, |increment| *counter + increment);
                 let count = *counter;
                 if count > limit {
                     self.violate(invariant, format!("process {rival} has been overtaken {count} times while it waits"));
@@ -74,13 +73,17 @@ impl Simulation {
     /// Whether a call for several keys may still be in the rounds that it loses before it enters the queues of all nodes.
     /// It needs those to meet a holder that is cut off from the node with its queue.
     fn is_losing_races(&self, call: &Call) -> bool {
-        let is_cut_off = |fault: &Fault| matches!(fault.kind, FaultKind::Partition { .. });
-        let last_grant_at = self.processes[call.op.process].time_slices.values().map(|slice| slice.released_at).max();
-        let began = call.started_at.max(last_grant_at.unwrap_or(0));
+        let is_rival_cut_off = |(fault, has_started): (&Fault, &bool)| {
+            *has_started && matches!(fault.kind, FaultKind::Partition { process, .. } if process != call.op.process)
+        };
+        let last_slice = self.processes[call.op.process].time_slices.get(&call.op.keys);
+        let began = call.started_at.max(last_slice.map_or(0, |slice| slice.released_at));
 
         // Each takes one round trip for the round, and one for the offer of the queue.
         let duration = EXPECTED_LOST_RACES * 2 * self.plan.latency.round_trip_ms() * MS;
-        call.op.keys.count_ones() > 1 && self.plan.faults.iter().any(is_cut_off) && self.now < began + duration
+        call.op.keys.count_ones() > 1
+            && self.now < began + duration
+            && self.plan.faults.iter().zip(&self.has_fault_started).any(is_rival_cut_off)
     }
 
     /// Whether the queue cannot be fair at the moment. A paused or stalled process may hold one of the keys, and it

@@ -18,6 +18,7 @@ use super::order::WaiterOrder;
 use super::{LocalQueue, LocalQueues, QueueHandle, QueueIds};
 use crate::mode::PermitMask;
 use crate::prelude::*;
+use crate::queue::sightings::CallNumber;
 use crate::slab::SlotId;
 
 /// The delegate of one lock mode, and its followers. Semaphores with different limits count as different modes, because
@@ -30,6 +31,8 @@ pub(super) struct Delegation {
     follower_delay: Duration,
     /// The permits that the delegate has last heard are free, and that no other waiter has gone for yet.
     spare_permits: PermitMask,
+    /// The last call that had begun when a remote queue last had too few permits for the delegate and its followers.
+    last_call_before_shortage: CallNumber,
 }
 
 impl Delegation {
@@ -39,6 +42,7 @@ impl Delegation {
             followers: BTreeMap::new(),
             follower_delay: Duration::MAX,
             spare_permits: PermitMask::default(),
+            last_call_before_shortage: CallNumber::default(),
         }
     }
 }
@@ -140,6 +144,22 @@ impl LocalQueues {
 
     pub(crate) fn first_follower(&self, handle: &QueueHandle) -> Option<SlotId> {
         self.delegation(handle)?.followers.values().next().copied()
+    }
+
+    /// A remote queue has reported this many free permits.
+    pub(crate) fn note_free_permits(&mut self, handle: &QueueHandle, free_count: usize) {
+        let last_call = self.last_call;
+        if let Some(delegation) = self.delegation_mut(handle)
+            && handle.mode.is_semaphore()
+            && free_count <= delegation.followers.len()
+        {
+            delegation.last_call_before_shortage = last_call;
+        }
+    }
+
+    /// Whether this process has wanted more permits than were free, at some moment since the call began.
+    pub(crate) fn has_seen_shortage(&self, handle: &QueueHandle) -> bool {
+        self.delegation(handle).is_some_and(|delegation| handle.number <= delegation.last_call_before_shortage)
     }
 
     /// Replaces the spare permits of a semaphore. Returns one follower for each of them, which is to be started.
