@@ -38,7 +38,9 @@ impl Simulation {
             arrivals.map(|at| at / round_trip).collect::<std::collections::BTreeSet<_>>().len() as Time
         };
         let longest = grants.array_windows().map(count_busy_round_trips).max().unwrap_or(0);
-        let is_mixed = crowd().any(|call| call.op.mode.is_shared()) && crowd().any(|call| !call.op.mode.is_shared());
+        // The writer that a crowd of readers first waits for is no part of it.
+        let has_mode = |is_shared| crowd().any(|call| call.started_at >= from && call.op.mode.is_shared() == is_shared);
+        let is_mixed = has_mode(true) && has_mode(false);
         if longest > if is_mixed { MAX_ROUND_TRIPS_WITH_MIXED_MODES } else { MAX_ROUND_TRIPS_BETWEEN_GRANTS } {
             self.violate("crowd_is_served", format!("calls have arrived for {longest} round trips without a grant"));
         }
