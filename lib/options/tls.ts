@@ -6,7 +6,7 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { basename, delimiter, join } from 'node:path'
 import type { TlsConfig } from '../../src/binding/binding'
 import { argError, invalidArgRedacted, invalidArgType, invalidArgValue } from '../errors/arguments'
 import { describeType } from '../errors/describe'
@@ -255,20 +255,15 @@ function findUnlistedCaCerts(listed: string[]): string[] {
   if (!listed.every((pem) => extra.includes(pem))) return []
 
   // On Linux, 'system' covers OpenSSL's store, even if `--permission` keeps us from reading its files.
-  const stored = readOpenSslStore()
+  const bundles = readOpenSslStore()
   const { context } = createSecureContext()
-  const candidates = [...new Set([...extra, ...getCACertificates('system'), ...stored])].flatMap((pem) =>
-    tryOrEmpty(() => findIssuer(context, pem)),
-  )
+  const pems = new Set([...extra, ...getCACertificates('system'), ...bundles.flatMap(normalizeCertificates)])
+  const candidates = [...pems].flatMap((pem) => tryOrEmpty(() => findIssuer(context, pem)))
 
-  // Of several roots with one name, as during a rotation, the context only ever shows the first. That vouches for the
-  // others in the files of the store, provided that the store is in use.
   const listedPems = normalizeCertificates(listed)
   const isStoreInUse = candidates.some(({ issuer }) => !listedPems.includes(issuer.toString()))
-  const isNamesake = ({ pem, certificate, issuer }: Candidate) =>
-    isStoreInUse && stored.includes(pem) && certificate.subject === issuer.subject
-
-  return candidates.flatMap((it) => tryOrEmpty(() => (isNamesake(it) || isConfirmed(it) ? [it.pem] : [])))
+  const isTrusted = (candidate: Candidate) => isConfirmed(candidate) || (isStoreInUse && isNamesake(candidate, bundles))
+  return candidates.flatMap((candidate) => tryOrEmpty(() => (isTrusted(candidate) ? [candidate.pem] : [])))
 }
 
 /** A certificate that Node.js may trust, and the trusted authority that has the name of its issuer. */
@@ -296,19 +291,39 @@ function isConfirmed({ certificate, issuer }: Candidate): boolean {
   return issuer.raw.equals(certificate.raw) || (certificate.ca && certificate.verify(issuer.publicKey))
 }
 
-/** Files that cannot be read are skipped silently, as OpenSSL does. */
-function readOpenSslStore(): string[] {
-  const { SSL_CERT_FILE = '/etc/ssl/cert.pem', SSL_CERT_DIR = '/etc/ssl/certs' } = process.env
-  const folders = SSL_CERT_DIR.split(delimiter)
-  const files = folders.flatMap((folder) => tryOrEmpty(() => readdirSync(folder).map((file) => join(folder, file))))
+/**
+ * Of several roots with one name, as during a rotation, Node.js only ever shows the first. That vouches for the others in
+ * its bundle, unless they come with trust settings, which may reject them.
+ */
+function isNamesake({ certificate, issuer }: Candidate, bundles: string[][]): boolean {
+  const hasBoth = (blocks: string[]) => {
+    const plain = normalizeCertificates(blocks.filter((block) => !block.includes('TRUSTED CERTIFICATE')))
+    return plain.includes(certificate.toString()) && plain.includes(issuer.toString())
+  }
+  return certificate.subject === issuer.subject && bundles.some(hasBoth)
+}
 
-  // OpenSSL looks a certificate up by its hash, so it only finds files that are named after one.
-  const hashedFiles = files.filter((file) => /[\da-f]{8}\.\d+$/.test(file))
-  return [SSL_CERT_FILE, ...hashedFiles].flatMap(readCertificateFile)
+/**
+ * Returns the PEM blocks of each bundle that OpenSSL loads as a whole: its file, and in its folders, each series of files
+ * that is named after the hash of a subject. Files that cannot be read are skipped silently, as OpenSSL does.
+ */
+function readOpenSslStore(): string[][] {
+  const { SSL_CERT_FILE = '/etc/ssl/cert.pem', SSL_CERT_DIR = '/etc/ssl/certs' } = process.env
+  const series = SSL_CERT_DIR.split(delimiter).flatMap((folder) => {
+    const firstFiles = tryOrEmpty(() => readdirSync(folder)).filter((file) => /^[\da-f]{8}\.0$/.test(file))
+    return firstFiles.map((file) => readSeries(join(folder, basename(file, '.0'))))
+  })
+  return [readCertificateFile(SSL_CERT_FILE), ...series]
+}
+
+/** Reads `path.0`, `path.1` and so on, up to the first gap. */
+function readSeries(path: string, index = 0): string[] {
+  const blocks = readCertificateFile(`${path}.${index}`)
+  return blocks.length === 0 ? [] : [...blocks, ...readSeries(path, index + 1)]
 }
 
 function readCertificateFile(file: string): string[] {
-  return tryOrEmpty(() => normalizeCertificates(findPemBlocks(readFileSync(file, 'utf8'), 'CERTIFICATE')))
+  return tryOrEmpty(() => findPemBlocks(readFileSync(file, 'utf8'), 'CERTIFICATE'))
 }
 
 /** Programs without TLS should not pay for loading this module. */
