@@ -17,8 +17,9 @@ export async function findHeldElsewhereHint(
   name: string,
   isPrefixGiven: boolean,
 ): Promise<string | undefined> {
+  if (isPrefixGiven && (await readMemberships(nodes, [prefix])).length > 0) return undefined
+
   const prefixes = new Set((await readMemberships(nodes)).map((membership) => membership.prefix))
-  if (prefixes.delete(prefix) && isPrefixGiven) return undefined
 
   const findLock = async (other: string) => {
     const permits = (await readKey(nodes, other + name)).flatMap((state) => state.permits)

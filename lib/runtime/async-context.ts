@@ -16,7 +16,7 @@ import { AsyncResource } from 'node:async_hooks'
 
 /**
  * Works like `AsyncLocalStorage.snapshot()`, whose resource lasts as long as the snapshot, and is therefore reported by
- * `jest --detectOpenHandles`. A resource keeps its context after it has been destroyed.
+ * `jest --detectOpenHandles`. A resource keeps the stores of `AsyncLocalStorage` after it has been destroyed.
  */
 export function snapshotAsyncContext(): <T>(task: () => T) => T {
   const resource = new AsyncResource('quorlock')

@@ -8,6 +8,7 @@ const { once } = require('node:events')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
+const { freePort } = require('../../../testbed/ports')
 const { loadPeer } = require('../../../testbed/peers')
 const { connectIoredis } = require('../../helpers/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
@@ -215,24 +216,29 @@ describe('a lock that only one of the two live nodes has', () => {
 describe('a server that replies with an error', () => {
   const one = useCluster(1)
 
-  for (const [code, setting] of [
-    ['OOM', 'maxmemory'],
-    ['READONLY', 'min-replicas-to-write'],
-  ]) {
-    test(`fails a call with retryCount: 0 after one attempt (${code})`, async (t) => {
-      const [server] = one.servers
-      const redlock = new replacement(await connectIoredis(t, one.urls), { retryCount: 0 })
-      await (await redlock.acquire([uniqueKey()], 30_000)).release()
-      await server.command('CONFIG', 'SET', setting, 1)
-      t.after(() => server.command('CONFIG', 'SET', setting, 0))
+  /** Counts the attempts of a call with `retryCount: 0` that fails after this command. */
+  async function countAttemptsAfter(t, ...command) {
+    const redlock = new replacement(await connectIoredis(t, one.urls), { retryCount: 0 })
+    await (await redlock.acquire([uniqueKey()], 30_000)).release()
+    await one.all(...command)
 
-      let attempts = 0
-      const count = ({ attempts: made }) => (attempts += made)
-      subscribe('quorlock:acquire', count)
-      t.after(() => unsubscribe('quorlock:acquire', count))
+    let attempts = 0
+    const count = (message) => (attempts += message.attempts)
+    subscribe('quorlock:acquire', count)
+    t.after(() => unsubscribe('quorlock:acquire', count))
 
-      await assert.rejects(redlock.acquire([uniqueKey()], 30_000), { name: 'ExecutionError' })
-      assert.equal(attempts, 1)
+    await assert.rejects(redlock.acquire([uniqueKey()], 30_000), { name: 'ExecutionError' })
+    return attempts
+  }
+
+  for (const setting of ['maxmemory', 'min-replicas-to-write']) {
+    test(`fails a call with retryCount: 0 after one attempt, if the error is due to ${setting}`, async (t) => {
+      t.after(() => one.all('CONFIG', 'SET', setting, 0))
+      assert.equal(await countAttemptsAfter(t, 'CONFIG', 'SET', setting, 1), 1)
     })
   }
+
+  test('is tried again if it is no longer the primary, as in a failover', async (t) => {
+    assert.ok((await countAttemptsAfter(t, 'REPLICAOF', '127.0.0.1', await freePort())) > 1)
+  })
 })

@@ -104,6 +104,12 @@ test('unlock exits with 1 and names the prefix if the key is only held under ano
     assert.equal(code, 0, stdout)
   }
   await lock.extend()
+
+  // Without SCAN, only the empty prefix and the given one can be found.
+  await (await connectAllNodes(t, cluster.urls)).acquire('lock:a', TTL)
+  await waitFor(async () => (await cluster.servers[0].command('EXISTS', ':quorlock:nodes')) === 1)
+  await cluster.all('ACL', 'SETUSER', 'default', '-scan')
+  assert.equal((await unlock('lock:a', '--prefix', 'blog:')).code, 0)
 })
 
 test('unlock does not call a key free on a Redis Cluster, unless it has been told where the locks are', async (t) => {

@@ -106,7 +106,7 @@ test('the warning about a skipped tick names the key, the holder, the age and th
   fire()
   const findWarning = () => logger.problems.find((line) => line.includes('was skipped'))
   await waitFor(findWarning)
-  const holder = `held by \\S+@\\S+:${process.pid} for \\d+ s with id ${id}`
+  const holder = `held by \\S+@\\S+:${process.pid} for about \\d+ s with id ${id}`
   assert.match(String(findWarning()), new RegExp(`still holds its lock "lock:job:report", ${holder} `))
   assert.equal(state.runs, 0)
 })

@@ -22,8 +22,18 @@ import type {
 } from './types'
 import { toBluebird, type Version } from './version'
 
-/** The faults of a server that is away or not ready yet. Any other is an error reply, which redlock counts as a vote. */
-const SILENT_CODES = new Set<Vote['code']>(['CONNECT', 'TIMEOUT', 'LOADING', 'CLUSTERDOWN', 'QUARANTINED'])
+/**
+ * The faults of a server that is away, not ready yet, or being replaced, which the clients of redlock hide from it. Any other
+ * is an error reply, which redlock counts as a vote.
+ */
+const SILENT_CODES = new Set<Vote['code']>([
+  'CONNECT',
+  'TIMEOUT',
+  'LOADING',
+  'CLUSTERDOWN',
+  'NOT_MASTER',
+  'QUARANTINED',
+])
 
 /** The largest finite `wait` that quorlock accepts, which is almost 25 days. */
 const LONGEST_MS = 2 ** 31 - 1
