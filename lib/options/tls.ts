@@ -1,8 +1,8 @@
 // Converts the TLS options of a node, which follow those of `tls.connect`, into the addon's `TlsConfig`.
 //
 // The addon opens the connections itself, but it should accept the same input and trust the same authorities as
-// Node.js. So Node.js reads the certificates and keys, and is asked for its defaults each time,
-// since a program can change them.
+// Node.js. So Node.js reads the certificates and keys, and is asked for its defaults each time, since a program can
+// change them.
 
 import type { TlsConfig } from '../../src/binding/binding'
 import { argError, invalidArgRedacted, invalidArgValue } from '../errors/arguments'

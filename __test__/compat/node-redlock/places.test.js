@@ -8,10 +8,10 @@ const { once } = require('node:events')
 const path = require('node:path')
 const { describe, test } = require('node:test')
 const { useCluster } = require('../../../testbed/cluster')
-const { freePort } = require('../../../testbed/ports')
 const { loadPeer } = require('../../../testbed/peers')
 const { connectIoredis } = require('../../helpers/peers')
 const { uniqueKey } = require('../../helpers/quorlock')
+const { findSlotOwner, moveSlot, startSharded } = require('../../helpers/topologies')
 const { classOf, originals, peers, requireRedlock } = require('./project')
 
 const replacement = requireRedlock()
@@ -237,8 +237,16 @@ describe('a server that replies with an error', () => {
       assert.equal(await countAttemptsAfter(t, 'CONFIG', 'SET', setting, 1), 1)
     })
   }
+})
 
-  test('is tried again if it is no longer the primary, as in a failover', async (t) => {
-    assert.ok((await countAttemptsAfter(t, 'REPLICAOF', '127.0.0.1', await freePort())) > 1)
-  })
+test("a call with retryCount: 0 follows a Cluster's redirect, which the clients of redlock hide from it", async (t) => {
+  const { servers } = await startSharded(t)
+  const client = new (loadPeer('ioredis').Cluster)([servers[0].url], { keyPrefix: '{locks}:' })
+  t.after(() => client.disconnect())
+  const redlock = new replacement([client], { retryCount: 0 })
+  await (await redlock.acquire([uniqueKey()], 30_000)).release()
+
+  // These tags have slots of the first shard and of the last.
+  await moveSlot(await findSlotOwner(servers, '{locks}'), await findSlotOwner(servers, '{a}'), '{locks}')
+  await (await redlock.acquire([uniqueKey()], 30_000)).release()
 })
