@@ -94,6 +94,29 @@ test('a request that waits behind a logout restores neither the session nor its 
   assert.equal(response.headers.get('set-cookie'), null, 'the cookie is back')
 })
 
+for (const route of ['slow', 'slow-with-own-response']) {
+  test(`a request that has lost its lock does not undo a logout (/${route})`, async (t) => {
+    const { child, urls } = await startApplications(t)
+    const [redis] = store.servers
+    await redis.command('FLUSHALL')
+    const headers = { cookie: await createSession(urls[0]) }
+
+    const slow = fetch(`${urls[0]}/${route}`, { headers })
+    await child.message((step) => step === 'working', 60_000)
+    for (const server of cluster.servers) {
+      for (const key of await server.command('KEYS', 'lock:session:*'))
+        await server.command('SET', key, 'other', 'PX', 60_000)
+    }
+    await redis.command('FLUSHALL') // as a logout does
+    child.send('go on')
+
+    const response = await slow
+    await response.text()
+    assert.deepEqual(await redis.command('KEYS', '*'), [], 'the session is back')
+    assert.equal(response.headers.get('set-cookie'), null, 'the cookie is back')
+  })
+}
+
 test('the session lock recipe fails on Fastify, instead of running the handler without a lock', async (t) => {
   const { urls } = await startApplications(t, { isFastify: true })
   const response = await fetch(`${urls[0]}/unguarded`)

@@ -116,6 +116,20 @@ describe('the Prisma recipe', () => {
       assert.deepEqual(outcomes.sort(), [...Array(5).fill('sold'), ...Array(15).fill('sold out')])
       assert.equal(await shop.readStock(), 0)
     })
+
+    test(`the Prisma recipe rolls back ${name} if its lock is lost between the read and the write`, async (t) => {
+      const shop = await startShop(t)
+      const blocker = await shop.db.connect()
+      await blocker.query('BEGIN; SELECT FROM "Book" FOR UPDATE')
+
+      const refused = assert.rejects(buy(shop), { code: 'ERR_LOCK_LOST' })
+      await waitFor(async () => (await shop.db.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount > 0)
+      await shop.redlock.close({ timeout: 0 })
+      await blocker.query('ROLLBACK').finally(() => blocker.release())
+
+      await refused
+      assert.equal(await shop.readStock(), 5)
+    })
   }
 
   test("waiting for a lock inside Prisma's $transaction counts towards the timeout of the transaction", async (t) => {

@@ -12,6 +12,7 @@ import {
   Get,
   Module,
   Query,
+  Res,
   Session,
   UseFilters,
   UseGuards,
@@ -21,7 +22,8 @@ import { NestFactory } from '@nestjs/core'
 import { ExpressAdapter } from '@nestjs/platform-express'
 import { FastifyAdapter } from '@nestjs/platform-fastify'
 import { RedisStore } from 'connect-redis'
-import { RedlockModule, RequestSignal } from 'quorlock/nestjs'
+import type { Lock } from 'quorlock'
+import { currentLock, RedlockModule, RequestSignal } from 'quorlock/nestjs'
 import { LockSession } from './lock-session.js'
 
 const require = createRequire(import.meta.url)
@@ -92,6 +94,24 @@ class Cart {
     process.send?.('logging out')
     await once(process, 'message')
     await promisify(cart.destroy).call(cart)
+  }
+
+  /** Goes on after the test has made it lose its lock, and has sent a message. */
+  @Get('slow')
+  @UseInterceptors(LockSession)
+  async slow(@Session() cart: { items: string[] }) {
+    const { signal } = currentLock() as Lock
+    cart.items = ['late']
+    process.send?.('working')
+    await Promise.all([once(signal, 'abort'), once(process, 'message')])
+  }
+
+  /** Here, Express saves the session before the interceptor is back. */
+  @Get('slow-with-own-response')
+  @UseInterceptors(LockSession)
+  async slowWithOwnResponse(@Session() cart: { items: string[] }, @Res() response: { end(): void }) {
+    await this.slow(cart)
+    response.end()
   }
 
   @Get('items')

@@ -55,5 +55,12 @@ export default {
     const deleteUnderLock = () => redlock.withLock('lock:price:42', 5000, () => cache.del('price:42'))
     assert.equal(await readAfterChangeDuringLoad('41', deleteWithoutLock), 'old', 'a load undoes a plain deletion')
     assert.equal(await readAfterChangeDuringLoad('42', deleteUnderLock), 'new', 'a deletion under the lock lasts')
+
+    fetchPrice.mock.mockImplementation(async () => {
+      await redlock.close({ timeout: 0 })
+      return 'old'
+    })
+    assert.equal(await instances[0].getPrice('43'), 'old')
+    assert.equal(await cache.get('price:43'), null, 'a load that has lost its lock stores nothing')
   },
 }

@@ -37,5 +37,14 @@ export default {
     })
     const saved = await loadCard(em.fork())
     assert.deepEqual([saved.usedBy, saved.account.balance], ['ann', 30])
+
+    // The lock is lost between the read and the write.
+    const redlock = app.get(require('quorlock/nestjs').RedlockService)
+    em.getEventManager().registerSubscriber({ beforeUpdate: () => redlock.close({ timeout: 0 }) })
+    await assert.rejects(
+      inRequest(() => app.get(CardsService).topUp(1, 5)),
+      { code: 'ERR_LOCK_LOST' },
+    )
+    assert.equal((await loadCard(em.fork())).account.balance, 30)
   },
 }

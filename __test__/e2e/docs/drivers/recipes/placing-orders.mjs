@@ -34,5 +34,13 @@ export default {
     const { rows } = await pool.query('SELECT reference FROM orders')
     assert.equal(reservations.length, 3)
     assert.deepEqual(rows.map(({ reference }) => reference).sort(), reservations.sort())
+
+    const app = await startApp({ imports: [DatabaseModule], providers })
+    warehouse.countStock = async () => {
+      await app.get(require('quorlock/nestjs').RedlockService).close({ timeout: 0 })
+      return 1
+    }
+    await assert.rejects(app.get(OrdersService).place('cy', 'book', '1'), { code: 'ERR_LOCK_LOST' })
+    assert.equal(reservations.length, 3, 'an order that has lost its lock since it has counted reserves nothing')
   },
 }
