@@ -1,6 +1,7 @@
 // Times each feature through the interfaces that users call, as table.mjs lists them.
 
 import { Cluster } from '../../testbed/cluster.js'
+import { loadTool } from '../../testbed/peers.js'
 import { startPostgres } from '../../testbed/postgres.mjs'
 import { startProcess } from '../forked.mjs'
 import { takeTurns } from '../measurements.mjs'
@@ -49,6 +50,8 @@ export async function benchFeatures({ isQuick, pattern }) {
     isQuick ? startFleet(CONTENDING_PROCESSES) : undefined,
   ])
 
+  if (postgres) machine.versions.push(...(await readPostgresVersions(postgres.url)))
+
   const results = []
   for (const comparison of comparisons) {
     results.push(
@@ -65,6 +68,14 @@ export async function benchFeatures({ isQuick, pattern }) {
 
   writeResults({ tables, machine, settings })
   console.log('written: benchmarks/RESULTS.md')
+}
+
+/** @type {(url: string) => Promise<string[]>} Those of the server and of its client. */
+async function readPostgresVersions(url) {
+  const pool = new (loadTool('pg').Pool)({ connectionString: url })
+  const { rows } = await pool.query("SELECT split_part(current_setting('server_version'), ' ', 1) AS version")
+  await pool.end()
+  return [`Postgres ${rows[0].version}`, `pg ${loadTool('pg/package.json').version}`]
 }
 
 /**
