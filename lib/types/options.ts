@@ -237,7 +237,8 @@ export interface AcquireOptions {
    * at 50 ms add up to 6,550 ms.
    *
    * With `0`, `acquire`, `tryAcquire` and `withLock` make a single attempt, so they can be refused after a split vote
-   * although nobody holds the lock. `tryWithLock` still tries for about a second to settle a split vote.
+   * although nobody holds the lock. `tryWithLock` still tries for about a second to settle a split vote. A call for an
+   * array makes a second attempt if the nodes have refused different keys.
    *
    * @default the instance's `retryCount`, which is unlimited
    */
