@@ -120,17 +120,19 @@ function describeContention({ open, openInOutage }) {
     })
 
     test('three instances take turns on a key, although each waits for more than a second', async (t) => {
-      const instances = await openAll(t, 3)
+      const [blocker, ...instances] = await openAll(t, 4)
       const [key] = createKeys(1)
-      // With their connections open, all are in the queue long before the first has done its work.
+      // With their connections open, all are in the queue long before the blocker is done. In Redis, a first holder
+      // that never had to queue could get a second turn before it has heard of the waiters.
       await Promise.all(instances.map((locks) => locks.withLock(uniqueKey(), TTL, () => {}, PATIENTLY)))
+      const held = await blocker.acquire(key, TTL, PATIENTLY)
       const served = []
 
       const work = (index) => served.push(index) <= 4 && sleep(900)
       const loop = async (locks, index) => {
         while (served.length < 6) await locks.withLock(key, TTL, () => work(index), PATIENTLY)
       }
-      await Promise.all(instances.map(loop))
+      await Promise.all([...instances.map(loop), sleep(900).then(() => held.release())])
 
       assert.deepEqual(served.slice(0, 3).toSorted(), [0, 1, 2])
       assert.deepEqual(served.slice(3, 6), served.slice(0, 3))
