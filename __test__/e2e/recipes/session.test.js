@@ -7,9 +7,11 @@ const assert = require('node:assert/strict')
 const path = require('node:path')
 const { before, test } = require('node:test')
 const { buildService } = require('./build')
+const { hasNoLeftoverKeys } = require('../../helpers/quorlock')
 const { PATIENT } = require('../../helpers/timeouts')
 const { Child } = require('../../../testbed/child')
 const { useCluster } = require('../../../testbed/cluster')
+const { waitFor } = require('../../../testbed/wait')
 
 const cluster = useCluster(3)
 const store = useCluster(1)
@@ -18,8 +20,8 @@ before(() => {
   built = buildService(['sessions.ts'])
 })
 
-async function startApplications(t, setup) {
-  const locks = { nodes: cluster.urls, ...PATIENT, wait: 120_000 }
+async function startApplications(t, { wait = 120_000, ...setup } = {}) {
+  const locks = { nodes: cluster.urls, ...PATIENT, wait }
   const child = new Child(path.join(built, 'sessions.js'), {
     args: [JSON.stringify({ ...setup, locks, storeUrl: store.urls[0] })],
   })
@@ -92,6 +94,41 @@ test('a request that waits behind a logout restores neither the session nor its 
   assert.equal(await response.text(), 'failed to load session')
   assert.equal(await (await fetch(`${urls[0]}/items`, { headers })).text(), '', 'the session is back')
   assert.equal(response.headers.get('set-cookie'), null, 'the cookie is back')
+})
+
+test('a request does not undo a logout that happened while its process was paused', async (t) => {
+  const { child, urls } = await startApplications(t)
+  const [redis] = store.servers
+  const headers = { cookie: await createSession(urls[0]) }
+
+  const paused = fetch(`${urls[0]}/paused`, { headers })
+  await child.message((step) => step === 'working', 60_000)
+  child.kill('SIGSTOP')
+  child.send('go on')
+  await waitFor(() => hasNoLeftoverKeys(cluster.servers), { deadline: 60_000, what: 'the lock has expired' })
+  await redis.command('FLUSHALL') // as a logout does
+  child.kill('SIGCONT')
+
+  await (await paused).text()
+  assert.deepEqual(await redis.command('KEYS', '*'), [], 'the session is back')
+})
+
+test('a request that is refused the lock does not save its copy, even if a guard and a filter use it', async (t) => {
+  const { child, urls } = await startApplications(t, { wait: 0 })
+  const [redis] = store.servers
+  await redis.command('FLUSHALL')
+  const headers = { cookie: await createSession(urls[0]) }
+  const logout = fetch(`${urls[0]}/logout`, { headers })
+  await child.message((step) => step === 'logging out', 60_000)
+
+  const response = await fetch(`${urls[1]}/visit`, { headers })
+  await response.text()
+
+  const [key] = await redis.command('KEYS', '*')
+  assert.doesNotMatch(await redis.command('GET', key), /lastSeen/)
+  assert.equal(response.headers.get('set-cookie'), null)
+  child.send('go on')
+  assert.equal((await logout).status, 200)
 })
 
 for (const route of ['slow', 'slow-with-own-response']) {

@@ -114,6 +114,16 @@ class Cart {
     response.end()
   }
 
+  /** Answers at the test's message, which it may get before anything has told it of a loss. */
+  @Get('paused')
+  @UseInterceptors(LockSession)
+  async paused(@Session() cart: { items: string[] }, @Res() response: { end(): void }) {
+    cart.items = ['late']
+    process.send?.('working')
+    await once(process, 'message')
+    response.end()
+  }
+
   @Get('items')
   items(@Session() cart: { items: string[] }) {
     return cart.items
