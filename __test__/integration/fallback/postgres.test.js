@@ -54,7 +54,7 @@ test('the error for a contended Postgres lock says that another caller holds it,
   const error = await other.acquire(key, 5000, { wait: 2000 }).catch((reason) => reason)
   assert.ok(error instanceof LockContendedError, String(error))
   assert.match(error.detail, /held by another session in Postgres after \d+ attempts$/)
-  assert.equal(pool.idleCount, pool.totalCount)
+  await waitFor(() => pool.idleCount === pool.totalCount)
 })
 
 test('a key maps to a fixed Postgres advisory lock number, so that all versions of the package exclude each other', async (t) => {
