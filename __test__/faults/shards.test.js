@@ -139,10 +139,17 @@ describe('a cluster of three shards', () => {
     await waitForShards(latecomer, [first, second], [failing])
 
     // The degraded state ends although no call uses a key of that shard again.
+    const inFallback = await redlock.acquire(failingKey, 60_000)
     await failing.launch()
     await waitFor(async () => !(await isDegraded(healthyKey)) && !redlock.stats().degraded, { every: 20 })
     assert.deepEqual(switches, [true, false])
     await waitForShards(strict, primaries)
+
+    // The shard that has returned knows the key of the holder in the fallback.
+    await waitFor(() => strict.isLocked(failingKey))
+    assert.equal(await redlock.tryAcquire(failingKey, TTL), null)
+    await inFallback.release()
+    assert.equal(await strict.isLocked(failingKey), false)
   })
 })
 

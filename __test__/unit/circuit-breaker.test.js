@@ -12,11 +12,12 @@ const { open, outcome } = require('./test-redlock/helpers')
 
 const REQUEST = { key: 'key', ttl: 2000, signal: null }
 const OUTAGE = new QuorumUnavailableError('too few nodes have voted in time', { key: 'key', attempts: 1 })
+const FALLBACK = { isUnavailable: () => false, lacksMirror: () => false }
 
 function createBreaker(t) {
   const nodes = open(t)
   const { source, redis, settings, emitter } = nodes[PARTS]()
-  const breaker = new CircuitBreaker(source, redis.partitions[0], settings.clock)
+  const breaker = new CircuitBreaker(source, redis.partitions[0], FALLBACK, settings.clock)
   emitter.observe('partitionChange', () => breaker.handleNodeChange())
   return { nodes, breaker }
 }
@@ -27,7 +28,7 @@ function createUndecidedBreaker(t) {
   const { source, settings } = time[PARTS]()
   const nodes = ['up', 'connecting', 'down'].map((state) => ({ name: state, state }))
   const partition = { hasQuorum: false, stats: () => ({ nodes, quorum: 2, hasQuorum: false }) }
-  const breaker = new CircuitBreaker(source, partition, settings.clock)
+  const breaker = new CircuitBreaker(source, partition, FALLBACK, settings.clock)
   return { time, nodes, breaker }
 }
 
@@ -64,7 +65,7 @@ test('a backlog stays in the fallback while the nodes come and go, but returns a
     await nodes.failNodes(3)
     await nodes.advance(outageMs)
     await nodes.failNodes(0)
-    await nodes.advance(1000)
+    await nodes.advance(3000)
     assert.equal(waiter.state, state)
   }
 })

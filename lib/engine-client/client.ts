@@ -49,6 +49,13 @@ import { Slots } from './slots'
 /** The addon returns this instead of a slot once it has panicked. */
 const NO_SLOT = 0xffffffff
 
+interface ClientOptions {
+  /** Hears of the nodes in place of the emitter. */
+  readonly nodeListener?: NodeListener
+  /** If true, pending calls do not keep the process alive. */
+  readonly isBackground?: boolean
+}
+
 /**
  * Connects a Redlock to one native client, and issues its leases.
  *
@@ -83,7 +90,8 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   /** The statistics at the time of closing, after which the native client can no longer provide them. */
   #finalStats: Stats | null = null
 
-  constructor(settings: Settings, emitter: Emitter, nodeListener: NodeListener = new NodeAnnouncer(emitter)) {
+  constructor(settings: Settings, emitter: Emitter, options: ClientOptions = {}) {
+    const { nodeListener = new NodeAnnouncer(emitter), isBackground = false } = options
     const { native, completionQueue } = openCompletionQueue()
     this.#completionQueue = completionQueue
     this.settings = settings
@@ -96,7 +104,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     this.#nativeClient = openNativeClient(native, settings, completionQueue)
     this.#id = this.#nativeClient.id
     this.#closer = new Closer(this, this.#nativeClient, this.#slots)
-    this.#queueEntry = completionQueue.addClient(this.#id, this, !this.#usesFakeCluster)
+    this.#queueEntry = completionQueue.addClient(this.#id, this, !this.#usesFakeCluster && !isBackground)
     this.#handleReport = createReportHandler(settings, this.#nativeClient, nodeListener, {
       onStateChange: () => emitter.reportPartitionChange(this),
       onPanic: (message) => this.#handlePanic(message),
@@ -133,6 +141,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
     return this
   }
 
+  openBackgroundClient(emitter: Emitter): Client {
+    return new Client(this.settings, emitter, { isBackground: true })
+  }
+
   acquire(request: LockRequest): Promise<NativeLease> {
     return this.#requestLock('acquire', request)
   }
@@ -162,6 +174,10 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
 
   get hasQuorum(): boolean {
     return this.#finalStats?.hasQuorum ?? this.#nativeClient.hasQuorum()
+  }
+
+  get isUnavailable(): boolean {
+    return this.isDraining || !this.hasQuorum
   }
 
   isTooYoungFor(ttl: number): boolean {
@@ -340,6 +356,7 @@ export class Client implements RedisSource, NativeLeaseIssuer, Recipient {
   letExpire(lease: NativeLease): void {
     this.#nativeClient.letExpire(lease.slot)
     this.#scheduleFlush()
+    this.#closer.onProgress()
   }
 
   /** Ends a lease that was left to expire without waiting for the engine, because the client is closing. */

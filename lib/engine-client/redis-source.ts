@@ -1,17 +1,27 @@
 // All that the rest of the package knows of the native engine.
 
-import type { Partition } from '../events/emitter'
+import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
 import type { LockSource, Refusal } from '../lock/source'
 import type { LockRequest } from '../options/request'
 import type { HeldLock, Inspection, LockKey, Stats } from '../types'
 
+export interface RedisPartition extends Partition {
+  readonly isDraining: boolean
+
+  /**
+   * Opens another client on the same connections, which has its own locks and statistics, and must be closed by itself.
+   * Its calls do not keep the process alive.
+   */
+  openBackgroundClient(emitter: Emitter): RedisSource
+}
+
 /** A source whose locks are on Redis nodes, and which can report on these nodes. `Client` and `Router` implement it. */
 export interface RedisSource extends LockSource {
   /** The parts that fail independently of each other. Without `sharded`, the source itself is the only one. */
-  readonly partitions: readonly Partition[]
+  readonly partitions: readonly RedisPartition[]
 
-  getPartition(key: LockKey): Partition
+  getPartition(key: LockKey): RedisPartition
 
   tryAcquire(request: LockRequest): Promise<Lease | Refusal>
 

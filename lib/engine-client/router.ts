@@ -24,7 +24,7 @@ export class Router implements RedisSource {
 
     try {
       for (const partition of getPartitionSettings(settings)) {
-        this.partitions.push(new Client(partition, emitter, events.addPartition()))
+        this.partitions.push(new Client(partition, emitter, { nodeListener: events.addPartition() }))
       }
     } catch (error) {
       for (const client of this.partitions) client.disconnect()
@@ -34,6 +34,10 @@ export class Router implements RedisSource {
 
   get isDraining(): boolean {
     return this.partitions.some((client) => client.isDraining)
+  }
+
+  get isUnavailable(): boolean {
+    return this.partitions.some((client) => client.isUnavailable)
   }
 
   /** Keys that are locked together have the same group, so the first stands for all. */

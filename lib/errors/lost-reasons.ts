@@ -11,3 +11,8 @@ export const LOST_REASONS: readonly Exclude<LostReason, 'released' | 'ticket'>[]
   'closed',
   'broken',
 ]
+
+/** Whether a lock that was lost for this reason has run for all the time that its holder was promised. */
+export function isExpiry(reason: LostReason | undefined): boolean {
+  return reason === 'expired' || reason === 'maxHold' || reason === 'stalled'
+}

@@ -32,6 +32,8 @@ interface Observable extends RedlockEvents {
   warning: string
   /** A node of this partition has changed its state. The public events may omit that, because they describe shards. */
   partitionChange: Partition
+  /** `TestRedlock.reset()` has ended all locks and brought the nodes up. */
+  reset: undefined
 }
 
 /**
@@ -113,6 +115,10 @@ export class Emitter {
     this.#notifyObservers('partitionChange', partition)
   }
 
+  reportReset(): void {
+    this.#notifyObservers('reset', undefined)
+  }
+
   /**
    * Passes a warning to the instance's logger if it has one, and otherwise emits a process warning.
    *
@@ -129,6 +135,10 @@ export class Emitter {
     for (const observer of this.#observers.listeners(name)) callListener(name, () => observer(payload))
   }
 }
+
+/** For locks that no user knows of. It drops all reports. */
+export const SILENT_EMITTER = new Emitter({ isTraced: false })
+SILENT_EMITTER.observe('warning', () => {})
 
 /** Rejects a misspelled event name, whose listener would otherwise never be called. */
 export function validateSubscription(name: keyof RedlockEvents | 'error', listener: unknown): void {

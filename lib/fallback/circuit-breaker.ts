@@ -31,10 +31,17 @@ type State =
   /** All calls wait at the fallback. */
   | 'open'
   /**
-   * There is a quorum, but it has granted no lock since the breaker was open. If it is lost, that outage simply goes
-   * on.
+   * There is a quorum again, but calls stay in the fallback while its holders take their keys on the nodes (mirror.ts).
+   * If the quorum is lost meanwhile, they stay on, and the time begins anew when it is back.
    */
-  | 'halfOpen'
+  | 'returning'
+
+/** What a breaker needs to know of the fallback. */
+export interface FallbackView {
+  isUnavailable(): boolean
+  /** Whether this instance holds one of the keys in the fallback, but not on the nodes. */
+  lacksMirror(key: LockKey): boolean
+}
 
 /** What the states of the nodes amount to. */
 type Condition = 'quorum' | 'outage' | 'connecting' | 'clusterDown'
@@ -42,15 +49,15 @@ type Condition = 'quorum' | 'outage' | 'connecting' | 'clusterDown'
 /**
  * The next state, by the present one and the condition of the nodes. Only a failed call leads into `tripped`. An open
  * breaker waits for a quorum, because a cluster's server that is back still says for two seconds that the cluster is
- * down.
+ * down. While the fallback is in use, the way to `closed` leads through `returning`.
  */
 const TRANSITIONS: Record<State, Record<Condition, State>> = {
   closed: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   undecided: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   failing: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
   tripped: { quorum: 'closed', outage: 'tripped', connecting: 'undecided', clusterDown: 'undecided' },
-  open: { quorum: 'halfOpen', outage: 'open', connecting: 'open', clusterDown: 'open' },
-  halfOpen: { quorum: 'halfOpen', outage: 'open', connecting: 'undecided', clusterDown: 'undecided' },
+  open: { quorum: 'closed', outage: 'open', connecting: 'open', clusterDown: 'open' },
+  returning: { quorum: 'closed', outage: 'failing', connecting: 'undecided', clusterDown: 'undecided' },
 }
 
 /**
@@ -59,8 +66,11 @@ const TRANSITIONS: Record<State, Record<Condition, State>> = {
  */
 const TIMEOUTS: Partial<Record<State, { after: keyof typeof TIMING; next: State }>> = {
   failing: { after: 'fallbackAfter', next: 'open' },
-  halfOpen: { after: 'recoveredAfter', next: 'closed' },
+  returning: { after: 'returnAfter', next: 'closed' },
 }
+
+/** How often a returning breaker checks that the fallback still works. Otherwise, its calls move back at once. */
+const RETURN_CHECK_INTERVAL_MS = 100
 
 /** Calls with one TTL that wait in the fallback, although the nodes may serve other calls. */
 interface Detour {
@@ -76,14 +86,17 @@ interface Detour {
 export class CircuitBreaker {
   readonly #primary: LockSource
   readonly #partition: Partition
+  readonly #fallback: FallbackView
   readonly #clock: Clock
 
   #state: State = 'closed'
   #cancelTimer: (() => void) | undefined
 
   #atNodes = new Route(null)
-  /** Null unless the breaker is tripped or open. */
+  /** Set when the breaker trips or opens, until it closes. */
   #atFallback: Route | null = null
+  /** Whether the breaker has been open since it was last closed, so that all calls use the fallback. */
+  #hasOpened = false
   /**
    * By TTL, the calls that the nodes have failed without an outage, for example because they are too young or too slow.
    */
@@ -94,19 +107,40 @@ export class CircuitBreaker {
   /** The nodes as the breaker last saw them. `stats()` is too slow to be read for every call. */
   #nodes: readonly NodeStats[] = []
 
-  constructor(primary: LockSource, partition: Partition, clock: Clock) {
+  constructor(primary: LockSource, partition: Partition, fallback: FallbackView, clock: Clock) {
     this.#primary = primary
     this.#partition = partition
+    this.#fallback = fallback
     this.#clock = clock
     this.handleNodeChange()
   }
 
-  /** A call never goes to the fallback while there is a quorum, even if the breaker has not heard of it yet. */
   chooseRoute(key: LockKey): Route {
-    if (this.#atFallback !== null && this.#partition.hasQuorum) this.#enter(TRANSITIONS[this.#state].quorum)
+    if (this.#atFallback !== null) this.#lookForQuorum()
 
-    const isAwaited = this.#state === 'tripped' && this.#atNodes.hasWaiterFor(key)
-    return this.#atFallback === null || isAwaited ? this.#atNodes : this.#atFallback
+    const atFallback = this.#atFallback
+    if (atFallback === null) return this.#atNodes
+    if (this.#hasOpened) return atFallback
+    if (this.#atNodes.hasWaiterFor(key)) return this.#atNodes
+    if (this.#state === 'tripped') return atFallback
+
+    // In a blip, most keys have never left the nodes. So only those that are still in use in the fallback stay there.
+    return atFallback.hasWaiterFor(key) || this.#fallback.lacksMirror(key) ? atFallback : this.#atNodes
+  }
+
+  /** Where a call that the fallback has failed can still be served. Undefined unless the quorum has returned. */
+  findWayBack(): Route | undefined {
+    this.#lookForQuorum()
+    return this.isReturning ? this.#atNodes : undefined
+  }
+
+  get isReturning(): boolean {
+    return this.#state === 'returning'
+  }
+
+  /** Whether the nodes have failed calls with this TTL for no reason that they show, and have granted none since. */
+  isTooSlowFor(ttl: number): boolean {
+    return this.#detours.get(ttl)?.awaitsGrant === true
   }
 
   /**
@@ -116,9 +150,9 @@ export class CircuitBreaker {
     return this.#partition.isTooYoungFor(ttl) ? this.#openDetour(ttl, outage).route : undefined
   }
 
-  /** Whether a new call would be sent to the fallback. */
+  /** Whether calls are still being sent to the fallback. */
   get isOut(): boolean {
-    return this.#atFallback !== null && !this.#partition.hasQuorum
+    return this.#atFallback !== null && (this.#hasOpened || !this.#atFallback.isEmpty || !this.#partition.hasQuorum)
   }
 
   /**
@@ -142,7 +176,12 @@ export class CircuitBreaker {
     if (!this.#partition.hasQuorum) return
 
     for (const [detourTtl, detour] of this.#detours) detour.awaitsGrant &&= detourTtl < ttl
-    if (this.#state !== 'closed') this.#enter('closed')
+    this.#lookForQuorum()
+  }
+
+  /** For `TestRedlock.reset()`, after which no holder is left whom the next calls would have to wait for. */
+  reset(): void {
+    if (this.#partition.hasQuorum) this.#enter('closed')
   }
 
   /**
@@ -190,7 +229,18 @@ export class CircuitBreaker {
   #findNextState(): State {
     const stats = this.#partition.stats()
     this.#nodes = stats.nodes
-    return TRANSITIONS[this.#state][getCondition(stats)]
+    return this.#getNextState(getCondition(stats))
+  }
+
+  #getNextState(condition: Condition): State {
+    const next = TRANSITIONS[this.#state][condition]
+    return next === 'closed' && this.#atFallback !== null && !this.#fallback.isUnavailable() ? 'returning' : next
+  }
+
+  /** The quorum may be back although the breaker has not heard of it yet. */
+  #lookForQuorum(): void {
+    if (this.#state === 'closed' || this.isReturning || !this.#partition.hasQuorum) return
+    this.#enter(this.#getNextState('quorum'))
   }
 
   #enter(state: State): void {
@@ -205,13 +255,16 @@ export class CircuitBreaker {
     if (timeout !== undefined) this.#watchNodes(this.#clock.now() + TIMING[timeout.after], timeout.next)
     else if (state !== 'closed') this.#watchNodes(Number.POSITIVE_INFINITY, state)
 
-    if (state !== 'open') this.#leaveFallback()
-    else if (!wasOpen) this.#leaveNodes(this.#describeOutage())
+    if (state === 'closed') this.#leaveFallback()
+    else if (state === 'open' && !wasOpen) this.#leaveNodes(this.#describeOutage())
   }
 
   #leaveFallback(): void {
     const route = this.#atFallback
     this.#atFallback = null
+    this.#hasOpened = false
+
+    this.#endNeedlessDetours()
     if (route !== null) this.#end(route)
   }
 
@@ -222,6 +275,7 @@ export class CircuitBreaker {
     const route = this.#atNodes
     this.#atNodes = new Route(null)
     this.#atFallback ??= new Route(outage)
+    this.#hasOpened = true
     this.#end(route)
   }
 
@@ -232,12 +286,13 @@ export class CircuitBreaker {
    */
   #watchNodes(endsAt: number, stateAfterTimeout: State): void {
     const remaining = Math.max(endsAt - this.#clock.now(), 0)
+    const interval = this.isReturning ? RETURN_CHECK_INTERVAL_MS : TIMING.recheckInterval
     const reference = new WeakRef<CircuitBreaker>(this)
     const onTimer = () => {
       const breaker = reference.deref()
-      if (breaker !== undefined) breaker.#handleTimer(endsAt, stateAfterTimeout, remaining <= TIMING.recheckInterval)
+      if (breaker !== undefined) breaker.#handleTimer(endsAt, stateAfterTimeout, remaining <= interval)
     }
-    this.#cancelTimer = this.#clock.after(Math.min(remaining, TIMING.recheckInterval), onTimer, { unref: true })
+    this.#cancelTimer = this.#clock.after(Math.min(remaining, interval), onTimer, { unref: true })
   }
 
   #openDetour(ttl: number, outage: QuorumUnavailableError): Detour {
@@ -262,7 +317,7 @@ export class CircuitBreaker {
   #endNeedlessDetours(): void {
     for (const [ttl, { route, awaitsGrant }] of this.#detours) {
       const mayBeServed = !awaitsGrant && this.#partition.hasQuorum && !this.#partition.isTooYoungFor(ttl)
-      const canReturn = mayBeServed && !this.#primary.isDraining
+      const canReturn = mayBeServed && this.#atFallback === null && !this.#primary.isDraining
       if (!canReturn && !route.isEmpty) continue
 
       this.#detours.delete(ttl)

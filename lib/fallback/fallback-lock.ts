@@ -10,7 +10,7 @@ import { parseOptions, type Settings } from '../options/settings'
 import { BaseRedlock, createParts, Redlock } from '../redlock'
 import { type Control, getControl } from '../runtime/control'
 import { FAKE_CLUSTER, LOCK_CONTEXT, PARTS } from '../runtime/symbols'
-import type { LockOf, Stats } from '../types'
+import type { HeldLock, LockOf, Stats } from '../types'
 import { FallbackSource } from './fallback-source'
 
 /**
@@ -27,8 +27,9 @@ export type Fallback = 'local' | (BaseLockProvider & { hasFallback?: never })
  * docs/operations/fallbacks.md.
  *
  * It has all the methods of a {@link Redlock}. A call falls back after three seconds without a quorum, or when its
- * `wait` ends if that is earlier. Later calls then go to the fallback at once, until there is a quorum again. For calls
- * that must never fall back, use the Redlock itself.
+ * `wait` ends if that is earlier. Later calls then go to the fallback at once, until a quorum has been back for three
+ * seconds. In that time, the holders in the fallback take their keys on the nodes too. For calls that must never fall
+ * back, use the Redlock itself.
  *
  * A FallbackLock is not `instanceof Redlock`, and it cannot be the first argument of another FallbackLock.
  *
@@ -93,6 +94,11 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
   /** @internal */
   override stats(): Stats {
     return this.#source.stats()
+  }
+
+  /** @internal */
+  override heldLocks(): HeldLock[] {
+    return this.#source.heldLocks()
   }
 }
 

@@ -1,7 +1,7 @@
 // The source of a `FallbackLock`. It decides whether a request goes to the nodes, the primary, or to the fallback.
 //
 // Each partition of the primary has a circuit breaker (circuit-breaker.ts), so that the outage of one shard sends only
-// that shard's keys to the fallback.
+// that shard's keys to the fallback. It also has the mirrors (mirror.ts) of the locks that the fallback has granted.
 //
 // Only a `QuorumUnavailableError` that proves an outage leads to the fallback. A call that the nodes have refused stays
 // refused. So does one whose key an ACL denies, or whose wait ends before the first connections are made, because other
@@ -10,7 +10,7 @@
 import type { BaseLockProvider } from '../calls/base-lock-provider'
 import type { RedisSource } from '../engine-client/redis-source'
 import { isContention, isLockError, isOutage, type LockError, QuorumUnavailableError } from '../errors/classes'
-import { closedError, fallbackFailedError } from '../errors/messages'
+import { closedError, fallbackFailedError, lostBeforeUseError } from '../errors/messages'
 import { countLiveNodes, countVotes } from '../errors/votes'
 import type { Emitter, Partition } from '../events/emitter'
 import type { Lease } from '../lock/lease'
@@ -24,24 +24,29 @@ import { BaseRedlock, type Redlock } from '../redlock'
 import { getAbortReason } from '../runtime/abort-listeners'
 import { getControl } from '../runtime/control'
 import { PARTS } from '../runtime/symbols'
-import type { CloseOptions, Stats } from '../types'
-import { CircuitBreaker } from './circuit-breaker'
+import type { CloseOptions, HeldLock, Stats } from '../types'
+import { CircuitBreaker, type FallbackView } from './circuit-breaker'
+import { Mirrors } from './mirrors'
 
 /** How long a call waits for a holder on nodes that may still be refusing, before it checks on them again. */
 const PROBE_WAIT_MS = 1000
+
+/** A grant may have used up a quarter of its TTL, as on the nodes. After a longer wait for its mirror, it is extended. */
+const FRESH_SHARE_OF_TTL = 0.75
 
 export class FallbackSource implements LockSource {
   readonly #redlock: Redlock
   readonly #primary: LockSource
   readonly #fallback: BaseLockProvider
-  /** The fallback, unless it is Postgres, which has no semaphores and no statistics. */
-  readonly #fallbackRedlock: BaseRedlock | undefined
+  /** False for Postgres. */
+  readonly #hasFallbackSemaphores: boolean
   readonly #redis: RedisSource
   readonly #settings: Settings
   readonly #emitter: Emitter
   readonly #primaryEmitter: Emitter
 
   readonly #breakers = new Map<Partition, CircuitBreaker>()
+  readonly #mirrors = new Map<Partition, Mirrors>()
   /** Whether a call has fallen back, and no quorum has voted since or some partition is still out. */
   #isDegraded = false
   /** How many calls are waiting for the fallback. */
@@ -55,16 +60,31 @@ export class FallbackSource implements LockSource {
     this.#redlock = redlock
     this.#primary = source
     this.#fallback = fallback
-    this.#fallbackRedlock = fallback instanceof BaseRedlock ? fallback : undefined
+    this.#hasFallbackSemaphores = fallback instanceof BaseRedlock
     this.#redis = redis
     this.#settings = settings
     this.#emitter = emitter
     this.#primaryEmitter = primaryEmitter
 
     for (const partition of redis.partitions) {
-      this.#breakers.set(partition, new CircuitBreaker(source, partition, settings.clock))
+      const mirrors = new Mirrors(partition, settings, (ttl) => this.#getBreaker(partition).handleGrant(ttl))
+      const view: FallbackView = {
+        isUnavailable: () => fallback[PARTS]().source.isUnavailable === true,
+        lacksMirror: (key) => mirrors.isMissing(key),
+      }
+      this.#mirrors.set(partition, mirrors)
+      this.#breakers.set(partition, new CircuitBreaker(source, partition, view, settings.clock))
     }
-    primaryEmitter.observe('partitionChange', (partition) => this.#getBreaker(partition).handleNodeChange())
+
+    primaryEmitter.observe('partitionChange', (partition) => {
+      this.#getMirrors(partition).askForMissing()
+      this.#getBreaker(partition).handleNodeChange()
+    })
+    primaryEmitter.observe('reset', () => {
+      for (const part of [...this.#mirrors.values(), ...this.#breakers.values()]) part.reset()
+    })
+    // The user may close the Redlock alone, whose connections the mirrors would otherwise keep open.
+    primaryEmitter.observe('closed', () => Promise.all(this.#closeMirrors({ timeout: 0 })))
   }
 
   get isDraining(): boolean {
@@ -77,7 +97,7 @@ export class FallbackSource implements LockSource {
 
     const breaker = this.#getBreaker(this.#redis.getPartition(request.key))
     const { limit, ticket } = request.holdOptions
-    const canFallBack = ticket === undefined && (limit === 1 || this.#fallbackRedlock !== undefined)
+    const canFallBack = ticket === undefined && (limit === 1 || this.#hasFallbackSemaphores)
     if (!canFallBack) return this.#askPrimary(request, breaker)
 
     const startedAt = this.#settings.clock.now()
@@ -88,20 +108,31 @@ export class FallbackSource implements LockSource {
       route = breaker.chooseRoute(request.key)
     }
 
+    let hasFallbackFailed = false
     for (let hasMoved = false; ; hasMoved = true) {
       const { outage } = route
       try {
         const lease = await route.wait(hasMoved ? this.#withDeadline(request, deadline) : request, (movable) => {
           if (outage === null) return this.#askPrimary(movable, breaker)
-          if (!hasMoved && breaker.hasRefusingNode) return this.#probePrimary(movable, deadline, breaker, outage)
-          return this.#askFallback(movable, outage)
+
+          const mustProbe = !hasMoved && breaker.hasRefusingNode && !breaker.isReturning
+          return mustProbe ? this.#probePrimary(movable, deadline, breaker, outage) : this.#askFallback(movable, outage)
         })
         if (lease !== null) return lease
 
         route = breaker.chooseRoute(request.key)
         if (outage !== null && route.outage === null) route = breaker.findDetour(request.ttl, outage) ?? route
       } catch (error) {
-        if (outage !== null || !isOutage(error)) throw error
+        if (outage !== null) {
+          // The call goes back only once, since nodes that are too young for it would send it here again.
+          const wayBack = error instanceof QuorumUnavailableError && !hasFallbackFailed && breaker.findWayBack()
+          if (!wayBack) throw error
+
+          hasFallbackFailed = true
+          route = wayBack
+          continue
+        }
+        if (!isOutage(error)) throw error
 
         // A call with wait left may have been failed at once, because the nodes had been away for longer than that
         // wait.
@@ -124,7 +155,13 @@ export class FallbackSource implements LockSource {
   ): Promise<Lease> {
     for (let wait = 0; ; wait = Math.min(this.#getRemainingMs(deadline), PROBE_WAIT_MS)) {
       try {
-        return await this.#askPrimary({ ...withWait(request, this.#settings, wait), hasOwnWait: true }, breaker)
+        const lease = await this.#askPrimary({ ...withWait(request, this.#settings, wait), hasOwnWait: true }, breaker)
+        if (!breaker.isReturning) return lease
+
+        // The nodes have only just recovered, so the key may still have a holder in the fallback.
+        lease.hide()
+        await lease.release()
+        break
       } catch (error) {
         if (!isContention(error) && !(error instanceof QuorumUnavailableError)) throw error
 
@@ -132,9 +169,11 @@ export class FallbackSource implements LockSource {
         if (isHeld && this.#getRemainingMs(deadline) === 0) throw error
 
         this.#failedProbeCount += 1
-        if (!isHeld) return this.#askFallback(this.#withDeadline(request, deadline), outage)
+        if (!isHeld) break
       }
     }
+
+    return this.#askFallback(this.#withDeadline(request, deadline), outage)
   }
 
   /**
@@ -155,24 +194,34 @@ export class FallbackSource implements LockSource {
   limitWaits(limitMs: number): void {
     getControl(this.#redlock)?.beginShutdown(limitMs)
     getControl(this.#fallback)?.beginShutdown(limitMs)
+    for (const mirrors of this.#mirrors.values()) mirrors.limitWaits(limitMs)
   }
 
   drain(): void {
     getControl(this.#redlock)?.drain()
     getControl(this.#fallback)?.drain()
+    for (const mirrors of this.#mirrors.values()) mirrors.drain()
   }
 
   async close(options: CloseOptions): Promise<void> {
-    const closings = [this.#redlock.close(options), this.#fallback.close(options)]
+    const closings = [...this.#closeMirrors(options), this.#redlock.close(options), this.#fallback.close(options)]
 
     // The listeners are removed when this settles, so a failure of one must not cut the other short.
     await Promise.allSettled(closings)
     await Promise.all(closings)
   }
 
+  #closeMirrors(options: CloseOptions): Promise<void>[] {
+    return [...this.#mirrors.values()].map((mirrors) => mirrors.close(options))
+  }
+
+  heldLocks(): HeldLock[] {
+    return [this.#redlock, ...this.#mirrors.values()].flatMap((holder) => holder.heldLocks())
+  }
+
   stats(): Stats {
     const stats = this.#redlock.stats()
-    const heldInFallback = this.#fallbackRedlock?.stats().held ?? 0
+    const heldInFallback = this.#mirrors.values().reduce((count, { holderCount }) => count + holderCount, 0)
 
     return {
       ...stats,
@@ -203,16 +252,64 @@ export class FallbackSource implements LockSource {
     this.#setDegraded(outageError)
     if (this.isDraining) throw closedError('lock', request.key)
 
+    const partition = this.#redis.getPartition(request.key)
+    const mirrors = this.#getMirrors(partition)
+    const deadline = this.#settings.clock.now() + this.#getWait(request)
+
     this.#waitingCount += 1
     try {
-      const lease = await this.#fallback[PARTS]().source.acquire(this.#toFallbackRequest(request))
-      lease.degrade(this.#emitter, this.#settings.native.fencing)
-      return lease
-    } catch (error) {
-      throw wrapFallbackError(error, request, outageError)
+      for (let attempt = request; ; attempt = this.#withDeadline(request, deadline)) {
+        const lease = await this.#acquireInFallback(attempt, outageError)
+
+        // Once the nodes grant locks, a call takes both before it runs. Otherwise its mirror follows when they do.
+        const needsMirror = mirrors.canBeGranted(request.ttl) && !this.#getBreaker(partition).isTooSlowFor(request.ttl)
+        const onNodes = needsMirror ? await this.#acquireMirror(lease, request, deadline, mirrors) : null
+
+        if (lease.isHeld) {
+          lease.degrade(this.#emitter, this.#settings.native.fencing, mirrors.add(lease, request, onNodes))
+          return lease
+        }
+
+        // The lock has ended while its call was waiting for the mirror.
+        await Promise.all([lease.release(), onNodes?.release()])
+        if (this.#getRemainingMs(deadline) === 0) throw lostBeforeUseError(request.key, lease.attempts)
+      }
     } finally {
       this.#waitingCount -= 1
     }
+  }
+
+  async #acquireInFallback(request: LockRequest, outageError: QuorumUnavailableError): Promise<Lease> {
+    try {
+      const lease = await this.#fallback[PARTS]().source.acquire(this.#toFallbackRequest(request))
+      lease.hide()
+      return lease
+    } catch (error) {
+      throw wrapFallbackError(error, request, outageError)
+    }
+  }
+
+  /**
+   * Waits for the key on the nodes, and gives the fallback's lock back if the call fails there. Resolves with null if the
+   * nodes cannot vote after all, in which case the call runs as in the outage.
+   */
+  async #acquireMirror(lease: Lease, request: LockRequest, deadline: number, mirrors: Mirrors): Promise<Lease | null> {
+    let onNodes: Lease | null = null
+    try {
+      onNodes = await mirrors.acquireFor(request, this.#getRemainingMs(deadline))
+    } catch (error) {
+      const hasNoVotes = error instanceof QuorumUnavailableError && !this.#mayBeHeld(request, error)
+      if (!hasNoVotes) {
+        lease.release()
+        throw error
+      }
+    }
+
+    // The holder counts on its whole TTL. If the extension fails, the caller finds that the lock has ended.
+    if (!request.renew && lease.remaining < request.ttl * FRESH_SHARE_OF_TTL) {
+      await lease.extend(request.ttl).catch(() => {})
+    }
+    return onNodes
   }
 
   /**
@@ -263,6 +360,10 @@ export class FallbackSource implements LockSource {
 
   #getBreaker(partition: Partition): CircuitBreaker {
     return this.#breakers.get(partition) as CircuitBreaker
+  }
+
+  #getMirrors(partition: Partition): Mirrors {
+    return this.#mirrors.get(partition) as Mirrors
   }
 }
 

@@ -16,7 +16,7 @@ import {
 import { MIN_TTL_MS, validateInteger, validateTtl } from '../errors/validate'
 import { NO_VOTES } from '../errors/votes'
 import { channels, traceRelease } from '../events/diagnostics'
-import type { Emitter } from '../events/emitter'
+import { type Emitter, SILENT_EMITTER } from '../events/emitter'
 import { findTicketConflict, type HoldOptions, type LockRequest } from '../options/request'
 import { now } from '../runtime/clock'
 import { isFirstWarning } from '../runtime/warnings'
@@ -54,6 +54,15 @@ export interface LeaseIssuer {
    */
   onRunStart?(lease: Lease): void
   onRunEnd?(lease: Lease): void
+}
+
+/** A lock in another store that ends as its lease does. The promises never reject. See fallback/mirror.ts. */
+export interface LeaseMirror {
+  release(): Promise<void>
+  holdForTtl(): Promise<void>
+  /** The holder may still be working, and may release the lock later. */
+  letExpire(): void
+  onLoss(reason: LostReason): void
 }
 
 /** The nodes' fencing tokens are positive, so every store refuses this one. */
@@ -102,6 +111,7 @@ export abstract class Lease {
   readonly #issuer: LeaseIssuer
   /** The emitter of the `FallbackLock` for which the issuer has granted this lock, if any. See {@link degrade}. */
   #fallbackEmitter: Emitter | null = null
+  #mirror: LeaseMirror | null = null
   readonly #options: HoldOptions
   /** Undefined if the `release` channel had no subscriber at that time. */
   readonly #grantedAt = channels.release.hasSubscribers ? now() : undefined
@@ -202,13 +212,19 @@ export abstract class Lease {
    * @param emitter that of the `FallbackLock`, which reports on the lock from now on
    * @param hasFencing whether the locks of the `FallbackLock` have fencing tokens
    */
-  degrade(emitter: Emitter, hasFencing: boolean): void {
+  degrade(emitter: Emitter, hasFencing: boolean, mirror: LeaseMirror): void {
     this.#fallbackEmitter = emitter
+    this.#mirror = mirror
     this.lock = hasFencing ? new FencedLockHandle(this, DEGRADED_FENCING_TOKEN) : new LockHandle(this)
   }
 
+  /** Keeps the lock out of all reports while it is not certain that the user gets it. {@link degrade} ends that. */
+  hide(): void {
+    this.#fallbackEmitter = SILENT_EMITTER
+  }
+
   get isDegraded(): boolean {
-    return this.#fallbackEmitter !== null
+    return this.#mirror !== null
   }
 
   /** Events, warnings and diagnostics messages belong to the instance that the user has called. */
@@ -256,13 +272,14 @@ export abstract class Lease {
    *
    * @param finished resolves when the holder is done, which frees the keys if they have not expired by then
    */
-  detach(finished: Promise<unknown>): void {
+  detach(finished?: Promise<unknown>): void {
     if (this.isReleased || !this.letExpireInStore()) return
 
+    this.#mirror?.letExpire()
     this.#isDetached = true
     this.#markReleased()
     this.#updateSignal()
-    finished.then(() => this.release())
+    finished?.then(() => this.release())
   }
 
   // -- The signal
@@ -407,7 +424,7 @@ export abstract class Lease {
     // The signal's listeners stop their work before anybody else can get the lock. One of them may release it, too.
     this.#markReleased()
     this.#updateSignal()
-    return this.#releasePromise ?? this.recordRelease(this.releaseInStore())
+    return this.#releasePromise ?? this.recordRelease(alongWith(this.#mirror?.release(), this.releaseInStore()))
   }
 
   /** Like {@link release}, at the holder's own request. Few holders look at the outcome, so this warns of a loss. */
@@ -450,7 +467,7 @@ export abstract class Lease {
     if (this.#state !== HELD) return this.release()
 
     this.#markReleased()
-    return this.#recordOutcome(this.holdForTtlInStore())
+    return this.#recordOutcome(alongWith(this.#mirror?.holdForTtl(), this.holdForTtlInStore()))
   }
 
   /** Like {@link recordRelease}, for an outcome that only the diagnostics channel tells from a release. */
@@ -520,6 +537,7 @@ export abstract class Lease {
     this.#emitter.publishLoss(loss)
     this.#abort(this.#lossError)
     this.#emitter.emit('lost', loss)
+    this.#mirror?.onLoss(reason)
 
     // The warning cannot wait for the end of a callback, which may never come. After acquire(), release() reports the
     // loss instead, and a lock that is never released may have been meant to expire.
@@ -567,6 +585,11 @@ export abstract class Lease {
     const hint = 'To hear of every loss, listen to the event "lost"'
     this.#emitter.warn('LOST', `${loss.detail}. Some of its work may have run without it. ${hint}`)
   }
+}
+
+/** A release waits for that of the mirror too, or the holder's next try-lock could still find the key taken. */
+function alongWith<T>(mirrorEnd: Promise<void> | undefined, outcome: Promise<T>): Promise<T> {
+  return mirrorEnd === undefined ? outcome : mirrorEnd.then(() => outcome)
 }
 
 /** To its holder, a lock that is kept for the rest of its TTL, or transferred, counts as released. */

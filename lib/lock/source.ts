@@ -14,6 +14,9 @@ export interface LockSource {
   /** Whether `drain()` has been called. */
   readonly isDraining: boolean
 
+  /** For a source that can be a fallback: whether it is known to be unable to serve calls, whoever holds their keys. */
+  readonly isUnavailable?: boolean
+
   /**
    * Waits for the lock as long as the request allows. Rejects with a `LockError`, or with the reason of the request's
    * signal, even if that had aborted before the call.

@@ -25,12 +25,15 @@ export const TIMING = {
    */
   fallbackAfter: 3000,
 
+  /**
+   * How long a quorum must have been back before calls leave the fallback. Its holders need that time to take their keys
+   * on the nodes, because one instance may notice the return 1.5 s later than another.
+   */
+  returnAfter: 3000,
+
   /** How often a `FallbackLock` without a quorum looks for the changes of its nodes that have no event. */
   recheckInterval: 500,
 
   /** How often a lock in Postgres sends a statement. Postgres ends a transaction that stays idle for too long. */
   postgresKeepAlive: 5000,
-
-  /** How long a quorum must have been back before a `FallbackLock` takes its next loss for a new outage. */
-  recoveredAfter: 2000,
 }

@@ -33,6 +33,9 @@ interface Setback extends Finding {
 }
 
 export class Attempts implements Borrower {
+  /** Since when the attempts have tried in vain to reach Postgres. Infinite if the latest one has had its reply. */
+  unansweredSince = Infinity
+
   readonly #bid: AttemptsOwner
   readonly #connections: Connections
   readonly #answerTimeoutMs: number
@@ -123,6 +126,7 @@ export class Attempts implements Borrower {
       { ids: this.#plan.orderedIds, shared: bid.locks.shared },
       (bid.first ?? waiter).ttl,
     )
+    this.unansweredSince = Infinity
     if (refusal === null) return transaction
 
     this.#isRetry = true
@@ -154,8 +158,11 @@ export class Attempts implements Borrower {
       isDelayed = true
       this.#bid.report({ fault, until: Infinity })
     }
+    const onConnecting = () => {
+      this.unansweredSince = Math.min(this.unansweredSince, now())
+    }
     const { promise, cancel } = this.#connections.take(
-      { answerTimeoutMs, isUrgent, onDelay },
+      { answerTimeoutMs, isUrgent, onConnecting, onDelay },
       (client) => new Transaction(this.#connections, client, answerTimeoutMs),
     )
 

@@ -129,6 +129,11 @@ export class Bid implements Contender, AttemptsOwner {
     next.startAttempts?.()
   }
 
+  /** Since when the bid has tried in vain to reach Postgres, or `Infinity`. */
+  get unansweredSince(): number {
+    return this.#attempts?.unansweredSince ?? Infinity
+  }
+
   hurry(): void {
     this.#attempts?.hurry()
   }

@@ -9,6 +9,8 @@ export interface Need {
   readonly answerTimeoutMs: number
   /** Whether even the last waiter has to give way, as for a first or a last attempt. Polls would evict each other. */
   isUrgent(): boolean
+  /** Called when the pool is asked and has room, so that any further delay is that of Postgres. */
+  onConnecting(): void
   /** Called if the attempt has had its `answerTimeout`, but keeps its place because the connections are merely in use. */
   onDelay(error: Error): void
 }
@@ -61,6 +63,8 @@ export class Connections {
   /** The connections in use on which Postgres has replied. */
   readonly #responsive = new Set<PoolClient>()
   #lastReturnAt = -Infinity
+  /** When Postgres last replied to an attempt. */
+  lastReplyAt = -Infinity
 
   /** Those that wait inside Postgres, in the order in which they began. */
   readonly #waiting = new Set<Borrower>()
@@ -135,6 +139,7 @@ export class Connections {
 
   onReply(client: PoolClient): void {
     this.#responsive.add(client)
+    this.lastReplyAt = now()
   }
 
   /** Returns a connection to the pool, which closes it unless it is reusable. */
@@ -197,6 +202,7 @@ export class Connections {
     const connecting = Number(this.#spareCount > 0)
     this.#askedCount += 1
     this.#connectingCount += connecting
+    if (connecting) request.need.onConnecting()
 
     const onError = (error: unknown) => {
       this.#askedCount -= 1

@@ -1,6 +1,7 @@
 // The lease of a lock that is held in Postgres. source.ts creates one for each grant.
 
 import type { LockLostError } from '../errors/classes'
+import { isExpiry } from '../errors/lost-reasons'
 import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
@@ -26,9 +27,6 @@ export const LOSS_MESSAGES: LossMessages = {
   closed: 'its PostgresLockProvider was closed while the lock was still held',
   released: 'it has already been released',
 }
-
-/** The losses of a TTL lock that has run for all the time that its holder was promised. */
-const EXPIRIES = new Set<api.LostReason | undefined>(['expired', 'maxHold', 'stalled'])
 
 /**
  * Gives advisory locks the lifetime of a lease.
@@ -90,7 +88,7 @@ export class PostgresLease extends Lease {
   /** Whether the keys of a lost lock have to stay taken. */
   #mustKeepKeys(): boolean {
     const reason = this.#getTtlLossReason()
-    if (this.#transaction.hasEnded || EXPIRIES.has(reason)) return false
+    if (this.#transaction.hasEnded || isExpiry(reason)) return false
 
     // Nobody is working any more, so `pool.end()` should not have to wait for this connection.
     return !(this.#isHeldForTtl && reason === 'closed')

@@ -45,6 +45,8 @@ export const now: () => number = (Object.getPrototypeOf(performance).now ?? perf
  */
 const FIRST_STAGE_MS = 10
 
+const LONGEST_TIMER_MS = 2 ** 31 - 1
+
 /** The clock of every instance except a `TestRedlock`. */
 export const systemClock: Clock = Object.freeze({
   now,
@@ -81,6 +83,11 @@ export const systemClock: Clock = Object.freeze({
     endOfTurn().then(fn)
   },
 })
+
+/** Keeps the process alive until a promise has settled whose own work does not do that. */
+export function keepProcessAlive<T>(promise: Promise<T>): Promise<T> {
+  return promise.finally(systemClock.after(LONGEST_TIMER_MS, () => {}))
+}
 
 export function sleep(ms: number): Promise<void> {
   return wait(ms)

@@ -144,7 +144,9 @@ export class FakeCluster implements TestCluster {
     return this.#enqueueStep(() => {
       this.#native.fail(0)
 
-      for (const client of this.#getClients()) client.reset()
+      const clients = this.#getClients()
+      for (const client of clients) client.reset()
+      for (const client of clients) client.emitter.reportReset()
 
       for (const key of this.#native.keysInTransit()) this.#native.forget(key)
     })

@@ -8,7 +8,7 @@ const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { startServer } = require('../../faults/fault')
-const { AS_OTHER_PROCESS, connectAllNodes, enableRestartGuard } = require('../../helpers/quorlock')
+const { AS_OTHER_PROCESS, connectAllNodes, enableRestartGuard, waitForWaiters } = require('../../helpers/quorlock')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 const {
   findSlotOwner,
@@ -94,10 +94,12 @@ describe('routine maintenance', SIDE_BY_SIDE, () => {
 
     // The engine fails a call at once if the outage is older than its wait for the nodes, which is 6.55 s by default.
     await sleep(7000)
-    await redlock.acquire('stock', 60_000)
+    const lock = await redlock.acquire('stock', 60_000)
     const waiter = redlock.withLock('stock', 5000, ({ degraded }) => degraded)
 
     await server.restart()
+    await waitForWaiters([server])
+    await lock.release()
     assert.equal(await waiter, false)
   })
 })

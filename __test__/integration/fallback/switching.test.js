@@ -181,10 +181,12 @@ test('a call waits for a holder on refusing nodes that have recovered, and does 
   assert.equal(await redlock.tryWithLock('lock:busy', 20_000, () => 'ran'), undefined)
 
   const { timedOut } = redlock.stats()
-  const waiter = redlock.withLock('lock:busy', 20_000, ({ degraded }) => degraded, { wait: 600_000 })
+  let isFree = false
+  const waiter = redlock.withLock('lock:busy', 20_000, () => isFree, { wait: 600_000 })
   await waitForWaiters(servers)
+  isFree = true
   await Promise.all(servers.map((server) => server.command('DEL', 'lock:busy')))
-  assert.equal(await waiter, false)
+  assert.equal(await waiter, true)
   assert.equal(redlock.stats().timedOut, timedOut)
 })
 

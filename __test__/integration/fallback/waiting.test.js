@@ -53,9 +53,12 @@ describe('while the nodes fail and recover', () => {
     const holder = await redlock.acquire('busy', 60_000, { wait: 0 })
 
     const grants = []
-    const take = (name) =>
-      redlock.acquire('busy', 30_000, { wait: 60_000 }).then(({ degraded }) => grants.push([name, degraded]))
-    take('first')
+    const take = async (name) => {
+      const lock = await redlock.acquire('busy', 30_000, { wait: 60_000 })
+      grants.push([name, lock.degraded])
+      return lock
+    }
+    const first = take('first')
     take('second')
     await nodes.restartNode(0)
     await nodes.restartNode(1)
@@ -67,8 +70,11 @@ describe('while the nodes fail and recover', () => {
     await nodes.advance(100)
     assert.deepEqual(grants, [['first', true]])
 
-    // The first lock has not expired yet, so the second can only come from the nodes.
     await nodes.advance(29_000)
+    assert.equal(grants.length, 1)
+
+    await (await first).release()
+    await nodes.settled()
     assert.deepEqual(grants.at(-1), ['second', false])
   })
 })

@@ -359,6 +359,36 @@ for (const fallback of [undefined, 'local'] as const) {
   })
 }
 
+test('a run in the fallback keeps the ticks of other replicas from starting after the outage', async (t) => {
+  const { nodes, addReplica, pass } = createCluster(t)
+  const finished = createDeferred()
+  t.after(finished.resolve)
+  const { Job, runs } = createJob(EVERY_MINUTE, {}, () => finished.promise)
+  await addReplica(Job, {}, 'local')
+  await addReplica(Job, {}, 'local')
+
+  await nodes.failNodes(3)
+  await pass(45 * SECOND, SECOND)
+  await nodes.failNodes(0)
+  await pass(MINUTE, SECOND)
+  assert.deepEqual(runs, ['12:01:06'])
+})
+
+test('a tick that has run in the fallback is not repeated by a replica that is late for it', async (t) => {
+  const { nodes, addReplica, pass } = createCluster(t)
+  const { Job, runs } = createJob(EVERY_MINUTE, { ttl: 20_000 })
+  await addReplica(Job, {}, 'local')
+  await nodes.failNodes(3)
+  await pass(38 * SECOND, SECOND)
+
+  await nodes.failNodes(0)
+  const late = await addReplica(Job, {}, 'local')
+  await pass(5 * SECOND, SECOND)
+  await late.getJob().fireOnTick()
+  await pass(SECOND)
+  assert.deepEqual(runs, ['12:01:06'])
+})
+
 test('by default, a run keeps its lock for as long as it takes', async (t) => {
   const { addReplica, pass } = createCluster(t)
   const signals: (AbortSignal | undefined)[] = []

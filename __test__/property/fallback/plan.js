@@ -100,7 +100,9 @@ function drawArrivals(dice, duration, gaps = [250, 900, 3000, Infinity]) {
   for (let at = dice.below(500); at < duration; at += gap + dice.below(100)) {
     arrivals.push({ at, key: dice.pick(...HOT_KEYS, `{shop}:free${at}`) })
   }
-  return arrivals.map((arrival) => ({ ...arrival, work: dice.pick(20, 100, 300) })).sort(byTime)
+  // A few holders outlast the time for which calls stay in the fallback after an outage.
+  const drawWork = () => (dice.percent(3) ? 5000 : dice.pick(20, 100, 300))
+  return arrivals.map((arrival) => ({ ...arrival, work: drawWork() })).sort(byTime)
 }
 
 function drawVariation(dice, key) {

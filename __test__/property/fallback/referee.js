@@ -9,8 +9,9 @@ const { LockContendedError, QuorumUnavailableError, RedlockClosedError } = requi
 // The figures of the guide. They are not imported, so that a change to the library's would be noticed.
 const SWITCH_MS = 3000
 const SLOW_SWITCH_MS = 7550
-const RETURN_MS = 1000
-const SAME_OUTAGE_MS = 2000
+const STAY_MS = 3000
+const RETURN_MS = STAY_MS + 1000
+const MIRROR_TTL_MS = 2000
 const DEFAULT_WAIT_MS = 25_000
 const DEFAULT_OUTAGE_WAIT_MS = 6550
 
@@ -28,6 +29,8 @@ class Observed {
   seemsLostSince = Infinity
   /** The last moment at which the instance had a reason to use its fallback. */
   outageSeenAt = -Infinity
+  /** The last moment of an outage in which all its calls had switched. */
+  switchedAt = -Infinity
   /** When a call's wait has first ended in the present loss of the quorum. From then on, new calls may fall back. */
   trippedAt = Infinity
   /** When its nodes were last faulty, and when they first granted a lock to a call that began after that. */
@@ -73,6 +76,16 @@ class Referee {
 
   onCall(call) {
     this.note(`${call.name} begins`)
+
+    // After a blip, a key stays in the fallback for a while if it is in use there.
+    const isInFallback = (other) => other.lock?.degraded ?? other.isFollower
+    const keepsKey = (other) => other.instance === call.instance && haveCommonKey(call, other) && isInFallback(other)
+    const instance = this.#instances[call.instance]
+    call.isFollower = instance.trippedAt !== Infinity || [...this.#waiters, ...this.#holders].some(keepsKey)
+
+    const joinsReturn = instance.lostSince === Infinity && (call.isFollower || this.#continuesOutage(instance))
+    call.hasLongTtl = joinsReturn && this.#world.mayRefuseTtl(call.ttl)
+
     this.#waiters.add(
       Object.assign(call, { began: this.#world.now(), reallyBegan: performance.now(), overtakenCount: 0 }),
     )
@@ -88,10 +101,11 @@ class Referee {
       this.fallbackGrantCount += 1
       this.#checkFallbackIsNeeded(call, instance)
     } else if (instance.lostSince === Infinity) {
-      instance.outageSeenAt = -Infinity
+      if (this.#age(instance.quorumSince) > RETURN_MS) instance.outageSeenAt = -Infinity
       if (call.began > instance.faultSeenAt) instance.provenSince = Math.min(instance.provenSince, this.#world.now())
     }
     this.#checkExclusion(call, lock)
+    this.#checkExclusionAcrossStores(call, lock)
     this.#checkOrder(call)
 
     this.#holders.add(Object.assign(call, { lock }))
@@ -151,6 +165,7 @@ class Referee {
       const hasLostItForLong =
         instance.lostSince !== Infinity && this.#age(instance.seemsLostSince) >= SWITCH_MS - LOOK_INTERVAL_MS
       if (hasLostItForLong || (!hasQuorum && this.#continuesOutage(instance))) instance.outageSeenAt = now
+      if (!hasQuorum && this.#age(instance.lostSince) > SWITCH_MS + this.#world.slack) instance.switchedAt = now
       if (hasQuorum && instance.lostSince !== Infinity) this.#onQuorumBack(instance)
 
       instance.quorumSince = hasQuorum ? Math.min(instance.quorumSince, now) : Infinity
@@ -163,6 +178,7 @@ class Referee {
 
     for (const call of this.#waiters) {
       this.#noteEndOfWait(call)
+      this.#noteExpiry(call)
       this.#checkProgress(call)
     }
   }
@@ -191,6 +207,15 @@ class Referee {
     }
   }
 
+  /** A lock that is not renewed can expire in the fallback while its call waits for a holder on the nodes. */
+  #noteExpiry(call) {
+    if (call.method.endsWith('Lock') || this.#age(call.began) < call.ttl - LOOK_INTERVAL_MS) return
+
+    const instance = this.#instances[call.instance]
+    const isReturning = instance.isDegraded && instance.lostSince === Infinity
+    call.mayHaveExpired ||= isReturning && this.#findRivals(call).some(({ lock }) => !lock.degraded)
+  }
+
   /** Those who wait for the same key follow a call into the fallback, so that they keep their order. */
   #noteFollowers(call, followers = new Set()) {
     for (const other of this.#waiters) {
@@ -201,13 +226,13 @@ class Referee {
     }
   }
 
-  /** Servers have been old enough for a TTL for a second if they would grant one that is a second longer. */
+  /** Servers have been old enough for a TTL for some time if they would grant one that is so much longer. */
   #wasTtlRefusedLately({ ttl }) {
     return this.#world.mayRefuseTtl(ttl + RETURN_MS)
   }
 
   #continuesOutage(instance) {
-    return this.#age(instance.outageSeenAt) <= SAME_OUTAGE_MS + NOTICE_MS + LOOK_INTERVAL_MS
+    return this.#age(instance.outageSeenAt) <= STAY_MS + NOTICE_MS + LOOK_INTERVAL_MS
   }
 
   // -- The rules
@@ -217,7 +242,7 @@ class Referee {
 
     const backSince = this.#world.isFaultHidden ? instance.provenSince : instance.quorumSince
     const isInTime = this.#age(backSince) <= RETURN_MS
-    this.#expect(isInTime, `${call.name} does not use the fallback a second after the nodes are back`)
+    this.#expect(isInTime, `${call.name} does not use the fallback ${RETURN_MS} ms after the nodes are back`)
 
     const hasReason = call.isFollower || call.began >= instance.trippedAt || this.#continuesOutage(instance)
     if (this.#world.isExact) this.#expect(hasReason, `${call.name} does not fall back for a blip`)
@@ -242,17 +267,44 @@ class Referee {
   }
 
   #checkExclusion(call, lock) {
-    const isInSameStore = (other) => other.lock.isHeld && other.lock.degraded === lock.degraded
-    const isRival = (other) => haveCommonKey(call, other) && !(call.options.shared && other.options.shared)
-    const rivals = [...this.#holders].filter((other) => isInSameStore(other) && isRival(other))
-
+    const rivals = this.#findRivals(call).filter((other) => other.lock.degraded === lock.degraded)
     this.#expect(rivals.length < (call.options.limit ?? 1), `${call.name} has no rival in the store of its lock`)
+  }
+
+  /** Apart from the exceptions of the guide, the nodes and the fallback do not both grant a key. */
+  #checkExclusionAcrossStores(call, lock) {
+    const rivals = this.#findRivals(call)
+    if (rivals.length < (call.options.limit ?? 1)) return
+
+    // A holder that has had a rival on the nodes has to queue there, so further ones may come first.
+    const inFallback = lock.degraded ? [call] : rivals.filter((other) => other.lock.degraded)
+    const isExcused = inFallback.some((holder) => holder.hasHadRival || this.#mayLackMirror(holder, call))
+    for (const holder of inFallback) holder.hasHadRival = true
+
+    this.#expect(isExcused, `${call.name} has no rival in the other store`)
+  }
+
+  /** Whether a holder in the fallback may be without its key on the nodes at the moment when `call` gets its lock. */
+  #mayLackMirror(holder, call) {
+    const instance = this.#instances[holder.instance]
+    const isCutOff = instance.quorumSince === Infinity || this.#world.faultySince(holder.instance) !== Infinity
+    if (instance.isClosed || isCutOff || this.#world.isFaultHidden) return true
+    if (holder === call) return this.#world.mayRefuseTtl(MIRROR_TTL_MS)
+
+    const { switchedAt, quorumSince } = this.#instances[call.instance]
+    const hadSwitched = switchedAt >= quorumSince - LOOK_INTERVAL_MS
+    return !hadSwitched && this.#age(instance.quorumSince) <= STAY_MS
+  }
+
+  #findRivals(call) {
+    const conflicts = (other) => haveCommonKey(call, other) && !(call.options.shared && other.options.shared)
+    return [...this.#holders].filter((other) => other.lock.isHeld && conflicts(other))
   }
 
   #checkOrder(call) {
     // A call that has run out of time tries at once, whoever is ahead.
     const hasTime = (one) => !one.hasLongTtl && !one.hasRunOut && this.#age(one.began) < getWait(one) - 1
-    const waitsInOrder = (one) => isPlain(one) && hasTime(one)
+    const waitsInOrder = (one) => isPlain(one) && hasTime(one) && !one.mayHaveExpired
     if (!waitsInOrder(call)) return
 
     for (const other of this.#waiters) {

@@ -20,6 +20,7 @@ test('a FallbackLock that wraps a TestRedlock falls back as advance() moves time
   const isDegraded = () => redlock.withLock('b', 5000, (lock) => lock.degraded)
   assert.equal(await isDegraded(), true)
   await nodes.failNodes(0)
+  await nodes.advance(3000)
   assert.equal(await isDegraded(), false)
   assert.equal(redlock.stats().degraded, false)
 })
@@ -150,10 +151,10 @@ test('a try-lock that falls back in a blip does not move the waiters for other k
   assert.equal(waiter.state, 'pending')
 })
 
-test('a quorum that is lost within two seconds, before it has granted a lock, is the same outage', async (t) => {
+test('a quorum that is lost within three seconds is the same outage', async (t) => {
   for (const [quorumMs, state] of [
-    [1900, 'resolved'],
-    [2100, 'pending'],
+    [2900, 'resolved'],
+    [3100, 'pending'],
   ]) {
     const { nodes, redlock } = openWithFallback(t, 'local')
     await nodes.failNodes(3)
@@ -179,19 +180,23 @@ test('the waiters that follow a call into the fallback keep their order, whichev
   assert.deepEqual(order, ['b', ['a', 'b']])
 })
 
-test('a call that is made at the moment of a recovery does not overtake the waiters that return', async (t) => {
+test('a call that is made at the moment of the move back does not overtake the waiters that return', async (t) => {
   const { nodes, redlock } = openWithFallback(t, 'local')
   await nodes.failNodes(3)
   await nodes.advance(3000)
-  await redlock.acquire('key', 60_000)
+  const lock = await redlock.acquire('key', 60_000)
 
   const order = []
   const call = (name) => outcome(redlock.withLock('key', 5000, () => order.push(name)))
   call('old')
-  redlock.on('nodeUp', () => redlock.stats().hasQuorum && call('new'))
   await nodes.failNodes(0)
+  await nodes.advance(2950)
+  nodes[PARTS]().settings.clock.after(50, () => call('new'))
   await nodes.advance(100)
-  assert.equal(order[0], 'old')
+
+  await lock.release()
+  await nodes.settled()
+  assert.deepEqual(order, ['old', 'new'])
 })
 
 test('a waiter whose TTL is too long for restarted servers keeps its place in the queue of the fallback', async (t) => {

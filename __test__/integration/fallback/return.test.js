@@ -1,0 +1,135 @@
+'use strict'
+
+// The end of an outage, on real servers and with Postgres as the fallback. The rules about time are tested in virtual time,
+// in __test__/unit/test-redlock/fallback-return.test.js.
+
+const assert = require('node:assert/strict')
+const { test } = require('node:test')
+const { Child } = require('../../../testbed/child')
+const { waitFor, withTimeout } = require('../../../testbed/wait')
+const { lockByHand, startCluster } = require('../../faults/fault')
+const { connectAllNodes, overrideTiming, uniqueKey, waitForWaiters } = require('../../helpers/quorlock')
+const { countWaiters, openProvider, startPostgresProxy, usePostgres } = require('./postgres')
+
+const pg = usePostgres()
+
+const PATIENTLY = { wait: 600_000 }
+const isDegraded = ({ degraded }) => degraded
+
+/** Starts three servers, and instances that each have connections and queues of their own, as if in other processes. */
+async function setUp(t, fallbackUrls) {
+  const cluster = await startCluster(t)
+  const open = async (url) => {
+    const { provider, pool } = openProvider(t, url)
+    const options = { fallback: provider, nodeTimeout: 1000, clientName: uniqueKey('instance') }
+    return Object.assign(await connectAllNodes(t, cluster.urls, options), { pool })
+  }
+  return { cluster, instances: await Promise.all(fallbackUrls.map(open)) }
+}
+
+const forEachServer = (method) => (cluster) => Promise.all(cluster.servers.map((server) => server[method]()))
+const setMaxMemory = (bytes) => (cluster) => cluster.all('CONFIG', 'SET', 'maxmemory', bytes)
+
+for (const [fault, begin, end] of [
+  ['are killed', forEachServer('kill'), forEachServer('launch')],
+  ['freeze', forEachServer('pause'), forEachServer('resume')],
+  ['are full', setMaxMemory('1'), setMaxMemory('0')],
+]) {
+  test(`an invoice that waits for a nested semaphore is charged once if the servers ${fault} and return`, async (t) => {
+    const { cluster, instances } = await setUp(t, [pg.url, pg.url])
+    const [first, second] = instances
+    const key = uniqueKey('invoice')
+    await begin(cluster)
+    await Promise.all(instances.map((redlock) => redlock.withLock(uniqueKey(), 20_000, () => {}, PATIENTLY)))
+
+    const events = []
+    const rivalHasMoved = Promise.withResolvers()
+    const charge = async (lock) => {
+      events.push(`begin in ${lock.degraded ? 'Postgres' : 'Redis'}`)
+      await first.withLock('gateway', 20_000, () => rivalHasMoved.promise, { ...PATIENTLY, limit: 2 })
+      events.push('end')
+    }
+    const calls = [first.withLock(key, 20_000, charge, PATIENTLY)]
+    await waitFor(() => events.length === 1)
+    calls.push(second.withLock(key, 20_000, charge, PATIENTLY))
+    await waitFor(async () => (await countWaiters(second.pool)) === 1)
+    assert.equal(first.stats().held, 1)
+
+    await end(cluster)
+    await Promise.race([waitForWaiters(cluster.servers), waitFor(() => events.length > 1)])
+    rivalHasMoved.resolve()
+    await Promise.all(calls)
+    assert.deepEqual(events, ['begin in Postgres', 'end', 'begin in Redis', 'end'])
+  })
+}
+
+test('a call that finds out that full servers have recovered still asks the fallback', async (t) => {
+  overrideTiming(t, { returnAfter: 600_000 })
+  const { cluster, instances } = await setUp(t, [pg.url])
+  const [redlock] = instances
+  const key = `lock:${uniqueKey()}`
+  await openProvider(t, pg.url).provider.acquire(key, 60_000)
+
+  // With the write probe denied, only a call can find that out.
+  await cluster.all('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*')
+  await setMaxMemory('1')(cluster)
+  await redlock.withLock('lock:first', 20_000, () => {}, PATIENTLY)
+  await setMaxMemory('0')(cluster)
+
+  assert.equal(await redlock.tryAcquire(key, 20_000), null)
+})
+
+for (const [fault, breakProxy] of [
+  ['down', (proxy) => proxy.stop()],
+  ['frozen', (proxy) => proxy.toClient.hold()],
+]) {
+  test(`calls do not wait for a fallback that is ${fault} once the nodes are back`, async (t) => {
+    overrideTiming(t, { returnAfter: 600_000 })
+    const { proxy, url } = await startPostgresProxy(t, pg.url)
+    const { cluster, instances } = await setUp(t, [url])
+    const [redlock] = instances
+    await forEachServer('kill')(cluster)
+    await redlock.withLock(uniqueKey(), 20_000, () => {}, PATIENTLY)
+
+    await breakProxy(proxy)
+    const waiter = redlock.withLock(uniqueKey(), 20_000, isDegraded, PATIENTLY)
+    await forEachServer('launch')(cluster)
+
+    assert.equal(await withTimeout(15_000, waiter, 'the waiter'), false)
+    assert.equal(await redlock.tryWithLock(uniqueKey(), 20_000, isDegraded), false)
+    proxy.reset()
+  })
+}
+
+test('a key that is kept because of holdForTtl stays on the nodes for its TTL, even if the instance closes', async (t) => {
+  overrideTiming(t, { returnAfter: 600_000 })
+  const { cluster, instances } = await setUp(t, [pg.url])
+  const [redlock] = instances
+  const key = uniqueKey()
+  await forEachServer('kill')(cluster)
+  await redlock.withLock(uniqueKey(), 20_000, () => {}, PATIENTLY)
+  await forEachServer('launch')(cluster)
+  await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
+
+  const work = (lock) => waitFor(() => redlock.heldLocks().length === 1).then(() => lock.degraded)
+  assert.equal(await redlock.withLock(key, 60_000, work, { ...PATIENTLY, holdForTtl: true }), true)
+  await redlock.close()
+
+  const remaining = await cluster.all('PTTL', key)
+  assert.ok(remaining.filter((ms) => ms > 20_000).length >= 2, `the key expires in ${remaining} ms`)
+})
+
+test('a holder that is still asking the nodes for its key does not keep the process alive', async (t) => {
+  const cluster = await startCluster(t)
+  await lockByHand(cluster.servers, 'busy')
+  await setMaxMemory('1')(cluster)
+  const child = new Child(require.resolve('./fixtures/forgetful.js'), { args: cluster.urls })
+  t.after(() => child.stop())
+
+  await child.message()
+  await setMaxMemory('0')(cluster)
+  await waitForWaiters(cluster.servers)
+  child.send('done')
+
+  assert.equal((await withTimeout(20_000, child.ended, 'the exit')).code, 0)
+})
