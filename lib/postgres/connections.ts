@@ -7,7 +7,10 @@ import { FullPoolError } from './errors'
 /** What an attempt says when it asks for a connection. */
 export interface Need {
   readonly answerTimeoutMs: number
-  /** Whether even the last waiter has to give way, as for a first or a last attempt. Polls would evict each other. */
+  /**
+   * Whether the attempt may evict even the only statement that still waits inside Postgres. A call's first and last attempts
+   * may. The polls in between may not, or no bid would ever stay in a queue of Postgres for long enough.
+   */
   isUrgent(): boolean
   /** Called when the pool is asked and has room, so that any further delay is that of Postgres. */
   onConnecting(): void
@@ -48,9 +51,9 @@ const connectionsByPool = new WeakMap<Pool, Connections>()
  * calls from it although Postgres is healthy. So we never ask the pool for more connections than it may have, and the
  * other calls wait here, in order.
  *
- * Statements that wait for a lock only borrow what is spare. They leave one connection free, further ones queue for their
- * turn, and they are evicted if others lack a connection. One may wait even on the last connection, or a busy process
- * would never get a busy key.
+ * Statements that wait for a lock only borrow what is spare. They leave one connection free, further ones queue until
+ * there is room, and they are evicted if others lack a connection. One may wait even on the last connection, or a busy
+ * process would never get a busy key.
  */
 export class Connections {
   readonly #pool: Pool
@@ -298,7 +301,8 @@ export class Connections {
       .toArray()
     const lackingCount = due.length + queryCount
 
-    // The last waiter stays for polls. It also stays in a backlog that one more connection would not end, while that moves.
+    // One waiter is spared if only polls lack a connection. It is also spared if more calls are queued than evictions could
+    // serve, as long as connections keep coming back: these calls are served anyway, and the waiter would lose its place.
     const isUrgent = queryCount > 0 || this.#queue.values().some((request) => isDue(request) && request.need.isUrgent())
     const isMoving = this.#inUseCount > borrowers.length && now() - this.#lastReturnAt < MOVING_MS
     const keepsLast = !isUrgent || (isMoving && lackingCount > borrowers.length)

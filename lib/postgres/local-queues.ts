@@ -59,7 +59,8 @@ export class KeyQueue<T extends Contender> {
 
   announce({ shared, isHolding }: T): void {
     this.admitNext()
-    // In a crowd of readers, one more grant is no news to the others.
+    // While the readers of a key are at their cap, a reader's grant gives no queued bid a verdict. Having them all judge
+    // their calls after each such grant would take quadratic time.
     if (this.watchers.size === 0 || (shared && isHolding && this.isCrowded)) return
 
     const watchers = [...this.watchers]

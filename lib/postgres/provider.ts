@@ -43,7 +43,7 @@ const RETRY_DELAYS = { retryDelay: 20, retryDelayMax: 250 }
  * Postgres that the transaction is still there.
  *
  * Calls in one process acquire a key in the order in which they were made, except that they can pass one for several keys.
- * Processes take turns by waiting inside Postgres while the pool has connections to spare. Keys are hashed to 64 bits, so two
+ * Processes queue inside Postgres while the pool has connections to spare. Keys are hashed to 64 bits, so two
  * keys with the same hash exclude each other. It needs Postgres 14 or later, with `plpgsql`.
  *
  * No call takes `limit` or `ticket`, and of the events, only `lost` is emitted.

@@ -60,7 +60,10 @@ export class WaitPlan {
     return { ids, firstMs, laterMs, totalMs }
   }
 
-  /** A try has found this lock busy. That ends the present step, unless the step has yet to have its wait. */
+  /**
+   * A try has found this lock busy, which may end the present step. A turn goes on until its time is up, and `afterTurn`
+   * goes on if the bid is about to wait inside Postgres, since that wait is what the step is for.
+   */
   onRefusal(id: string, willWait: boolean, now: number): void {
     const isStepOver = { single: true, turn: now >= this.#turnEndsAt, afterTurn: !willWait }[this.#step]
     if (isStepOver) this.endStep(id, now)
