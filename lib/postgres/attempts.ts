@@ -131,6 +131,7 @@ export class Attempts implements Borrower {
 
     this.#isRetry = true
     const isForReaders = await this.#isForReaders(transaction, refusal)
+    bid.first?.onSetback()
     const waitMs = this.#getWaitMs(refusal, isForReaders)
     if (waitMs <= 0) this.#connections.withdraw(this)
 
@@ -236,6 +237,7 @@ export class Attempts implements Borrower {
     const bid = this.#bid
     if (bid.first === undefined) return bid.report(setback)
 
+    bid.first.onSetback()
     const isOutOfRetries = !hasWaited && bid.first.retriesLeft === 0
     const isOutOfTime = fault === null && !isForReaders && bid.first.lastRetryAt <= now()
     bid.report(setback, isOutOfRetries || isOutOfTime)
@@ -243,6 +245,8 @@ export class Attempts implements Borrower {
     const waiter = bid.first
     if (waiter === undefined || hasWaited || this.#isHurried) return
 
+    // The report may have ended the first call, so that this is the next one.
+    waiter.onSetback()
     const { retryDelay, retryDelayMax } = waiter.retry
     const backoffMs = Math.min(retryDelay * 2 ** this.#backoffCount, retryDelayMax) * (0.5 + Math.random() / 2)
     // With a `retryCount`, the last retry makes up for the time that jitter has taken off the earlier delays.

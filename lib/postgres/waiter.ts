@@ -35,6 +35,8 @@ export class Waiter {
   /** How many attempts were made while the call was the first of its bid. */
   attempts = 0
   retriesLeft: number
+  /** When the call would give up if it polled. Infinite without a `retryCount`, and before the first setback. */
+  lastRetryAt = Infinity
   /** Begins the bid's next attempts, in the async context of this call. */
   startAttempts: (() => void) | null = null
   /** Managed by `listenForAbort`. */
@@ -43,7 +45,6 @@ export class Waiter {
   readonly #bid: WaiterOwner
   readonly #resolvers = Promise.withResolvers<Transaction | Finding>()
   #hasEnded = false
-  #lastRetryAt: number | undefined
   #cancelTimer: (() => void) | undefined
 
   constructor(bid: WaiterOwner, { key, ttl, signal }: LockRequest, retry: RetryPolicy) {
@@ -58,10 +59,10 @@ export class Waiter {
     if (signal !== null) listenForAbort(signal, this, () => this.cancel(getAbortReason(signal)))
   }
 
-  /** When a call with a `retryCount` would give up if it polled, and otherwise `Infinity`. It counts from the first read. */
-  get lastRetryAt(): number {
-    this.#lastRetryAt ??= now() + (this.retry.retries?.totalDelay ?? Infinity)
-    return this.#lastRetryAt
+  /** An attempt has ended without the locks while this call was the first of its bid. Its retries count from the first. */
+  onSetback(): void {
+    const { retries } = this.retry
+    if (retries !== undefined && this.lastRetryAt === Infinity) this.lastRetryAt = now() + retries.totalDelay
   }
 
   /** Calls `fn` at the deadline, unless the call has ended by then or has such a timer already. */
