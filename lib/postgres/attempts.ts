@@ -9,11 +9,19 @@
 
 import { now, systemClock } from '../runtime/clock'
 import type { Borrower, Connections } from './connections'
+import type { IndexBuildWatch } from './index-builds'
 import type { Contender, Place } from './local-queues'
 import type { AdvisoryLocks } from './sql'
 import { type Refusal, Transaction } from './transaction'
 import type { Finding, Waiter } from './waiter'
 import { WaitPlan } from './waits'
+
+/** What the attempts of one provider share. */
+export interface AttemptsContext {
+  readonly connections: Connections
+  readonly indexBuilds: IndexBuildWatch
+  readonly answerTimeoutMs: number
+}
 
 /** What the attempts need from their bid. */
 export interface AttemptsOwner {
@@ -38,6 +46,7 @@ export class Attempts implements Borrower {
 
   readonly #bid: AttemptsOwner
   readonly #connections: Connections
+  readonly #indexBuilds: IndexBuildWatch
   readonly #answerTimeoutMs: number
   readonly #plan: WaitPlan
 
@@ -53,10 +62,11 @@ export class Attempts implements Borrower {
   #wake: (() => void) | null = null
 
   /** @param blockedId the lock for which the bid has had to queue in this process, if any */
-  constructor(bid: AttemptsOwner, connections: Connections, answerTimeoutMs: number, blockedId: string | null) {
+  constructor(bid: AttemptsOwner, context: AttemptsContext, blockedId: string | null) {
     this.#bid = bid
-    this.#connections = connections
-    this.#answerTimeoutMs = answerTimeoutMs
+    this.#connections = context.connections
+    this.#indexBuilds = context.indexBuilds
+    this.#answerTimeoutMs = context.answerTimeoutMs
     this.#plan = new WaitPlan(bid.locks.ids, blockedId)
   }
 
@@ -138,7 +148,7 @@ export class Attempts implements Borrower {
     const willWait = waitMs > 0 && this.#connections.beginWait(this)
     this.#plan.onRefusal(refusal.id, willWait, now())
     bid.place.claim(bid.deadline > now() ? this.#plan.claimedIds : [refusal.id])
-    if (willWait) return this.#wait(transaction, waitMs, isForReaders)
+    if (willWait) return this.#wait(transaction, refusal, waitMs, isForReaders)
 
     await transaction.end()
     return { fault: null, until: sentAt }
@@ -189,18 +199,26 @@ export class Attempts implements Borrower {
   /** Returns for how long the bid wants to wait inside Postgres. */
   #getWaitMs({ isBehindPooler }: Refusal, isForReaders: boolean): number {
     const { first, deadline } = this.#bid
+    // A standby waits for days and needs no fair order. Its statement would be in the way of every index build.
+    if (first?.isCandidate) return 0
     if (isForReaders) return deadline - now()
 
     // The waiters of many processes could take all of a pooler's connections, and we could not tell.
     return isBehindPooler ? 0 : Math.min(deadline, first?.lastRetryAt ?? 0) - now()
   }
 
-  async #wait(transaction: Transaction, waitMs: number, isForReaders: boolean): Promise<Transaction | Setback> {
+  async #wait(
+    transaction: Transaction,
+    { pid }: Refusal,
+    waitMs: number,
+    isForReaders: boolean,
+  ): Promise<Transaction | Setback> {
     const bid = this.#bid
     const wait = this.#plan.getWait(waitMs)
     const endsAt = now() + wait.totalMs
     if (bid.first !== undefined) bid.first.attempts += 1
 
+    const stopWatching = this.#indexBuilds.add({ pid, evict: () => this.evict() })
     try {
       const reply = transaction.waitForLocks(wait, bid.locks.shared)
       this.#waiting = transaction
@@ -214,6 +232,7 @@ export class Attempts implements Borrower {
       bid.place.claim(this.#plan.claimedIds)
     } finally {
       this.#waiting = null
+      stopWatching()
       this.#connections.endWait(this)
     }
 

@@ -9,17 +9,14 @@
 // when its own bid, or one ahead, has a finding from within its lifetime. Each attempt ends with one.
 
 import { now } from '../runtime/clock'
-import { Attempts, type AttemptsOwner } from './attempts'
-import type { Connections } from './connections'
+import { Attempts, type AttemptsContext, type AttemptsOwner } from './attempts'
 import { FullPoolError } from './errors'
 import { type Contender, type KeyQueue, Place } from './local-queues'
 import type { AdvisoryLocks } from './sql'
 import type { Finding, Waiter } from './waiter'
 
 /** What the bids of one provider share. */
-export interface BidContext {
-  readonly connections: Connections
-  readonly answerTimeoutMs: number
+export interface BidContext extends AttemptsContext {
   readonly queuesById: Map<string, KeyQueue<Bid>>
 }
 
@@ -101,8 +98,7 @@ export class Bid implements Contender, AttemptsOwner {
 
   /** Gets the locks for the first call, or ends the bid if no call is left. */
   async #acquire(blockedId: string | null): Promise<void> {
-    const { connections, answerTimeoutMs } = this.#context
-    this.#attempts = new Attempts(this, connections, answerTimeoutMs, blockedId)
+    this.#attempts = new Attempts(this, this.#context, blockedId)
 
     await this.#attempts.run(
       (waiter, transaction) => {

@@ -13,9 +13,9 @@ export interface Need {
    */
   isUrgent(): boolean
   /** Called when the pool is asked and has room, so that any further delay is that of Postgres. */
-  onConnecting(): void
+  onConnecting?(): void
   /** Called if the attempt has had its `answerTimeout`, but keeps its place because the connections are merely in use. */
-  onDelay(error: Error): void
+  onDelay?(error: Error): void
 }
 
 /** A bid that borrows a connection to wait inside Postgres, or would like to. */
@@ -86,6 +86,11 @@ export class Connections {
   /** Our public type of a pool does not require its options. */
   get size(): number {
     return this.#pool.options?.max ?? Infinity
+  }
+
+  /** Whether a connection can be had at once, without taking it from a call or a query. */
+  get hasSpare(): boolean {
+    return !this.#isFull && this.#queue.size === 0 && this.#spareCount > 0
   }
 
   get #isFull(): boolean {
@@ -177,7 +182,7 @@ export class Connections {
       if (extraMs <= 0) return request.fail(error)
 
       cancel = schedule(extraMs)
-      onDelay(error)
+      onDelay?.(error)
     }
     // As in `withTimeout`, a connection that has arrived while the event loop was blocked still counts.
     const schedule = (ms: number) => systemClock.after(ms, () => endOfTurn().then(check))
@@ -205,7 +210,7 @@ export class Connections {
     const connecting = Number(this.#spareCount > 0)
     this.#askedCount += 1
     this.#connectingCount += connecting
-    if (connecting) request.need.onConnecting()
+    if (connecting) request.need.onConnecting?.()
 
     const onError = (error: unknown) => {
       this.#askedCount -= 1

@@ -29,6 +29,7 @@ import type * as api from '../types'
 import { Bid, type BidContext } from './bid'
 import { Connections } from './connections'
 import { closedError, contendedError, unavailableError } from './errors'
+import { IndexBuildWatch } from './index-builds'
 import { LOSS_MESSAGES, PostgresLease } from './lease'
 import { Transaction } from './transaction'
 import { Waiter } from './waiter'
@@ -64,7 +65,9 @@ export class PostgresSource implements LockSource, LeaseIssuer {
     this.emitter = emitter
 
     const { memoryNode, native, pool, answerTimeoutMs } = settings
-    this.#bidContext = { connections: Connections.of(pool), answerTimeoutMs, queuesById: new Map() }
+    const connections = Connections.of(pool)
+    const indexBuilds = new IndexBuildWatch(connections, answerTimeoutMs)
+    this.#bidContext = { connections, indexBuilds, answerTimeoutMs, queuesById: new Map() }
     this.#memorySettings = parseOptions({
       nodes: memoryNode,
       maxTtl: MAX_TTL_MS,

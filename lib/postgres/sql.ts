@@ -117,6 +117,10 @@ export function buildWaitSql({ ids, firstMs, laterMs, totalMs }: BlockingWait, s
     SELECT nullif(current_setting('quorlock.refused'), '') AS refused`
 }
 
+/** Finds the sessions whose transaction has to end before an index can be built concurrently, or a like step can go on. */
+export const AWAITED_SESSIONS_SQL =
+  "SELECT unnest(pg_blocking_pids(pid)) AS pid FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted"
+
 /** Builds the expression that changes a setting until the end of the transaction. */
 function setLocal(name: string, value: string | number): string {
   return `set_config('${name}', '${value}', true)`

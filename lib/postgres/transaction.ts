@@ -11,6 +11,7 @@ import type { VoteCode } from '../types'
 import type { Connections } from './connections'
 import {
   type AdvisoryLocks,
+  AWAITED_SESSIONS_SQL,
   type BlockingWait,
   buildAdmitsReadersSql,
   buildKeepAliveSql,
@@ -25,6 +26,8 @@ import {
 export interface Refusal {
   /** The first lock that was unavailable. */
   readonly id: string
+  /** The process id of the transaction's session on the server. */
+  readonly pid: number
   /** Whether a pooler such as PgBouncer stands between this process and Postgres. */
   readonly isBehindPooler: boolean
 }
@@ -104,9 +107,10 @@ export class Transaction {
       this.#destroy()
       throw voteError('NOT_MASTER', 'this server is a replica')
     }
-    return refused === 0
-      ? null
-      : { id: locks.ids[refused - 1] as string, isBehindPooler: Number(row.pid) !== this.#client.processID }
+    if (refused === 0) return null
+
+    const pid = Number(row.pid)
+    return { id: locks.ids[refused - 1] as string, pid, isBehindPooler: pid !== this.#client.processID }
   }
 
   /** Whether a lock that has refused a writer has only readers, or none any more. */
@@ -142,6 +146,13 @@ export class Transaction {
     this.#closed = new Promise((resolve) => (this.onFault = resolve))
     this.#client.connection?.stream.end()
     this.#cancelTimer = systemClock.after(MAX_CLOSE_MS, this.#onError)
+  }
+
+  /** Asks this one question in place of any locking, and gives the connection back. See index-builds.ts. */
+  async findSessionsThatBuildsAwait(): Promise<number[]> {
+    const { rows } = (await this.#query(AWAITED_SESSIONS_SQL)) as QueryResult<{ pid: number }>
+    this.#releaseClient({ isReusable: true })
+    return rows.map(({ pid }) => Number(pid))
   }
 
   // -- Holding them

@@ -27,6 +27,8 @@ export class Waiter {
   readonly key: LockKey
   readonly ttl: number
   readonly retry: RetryPolicy
+  /** Whether the call is a candidate in a leader election. */
+  readonly isCandidate: boolean
   readonly startedAt = now()
   readonly deadline: number
   /** Resolves with the locks, or with the reason to give up. Rejects if the call is cancelled. */
@@ -47,11 +49,12 @@ export class Waiter {
   #hasEnded = false
   #cancelTimer: (() => void) | undefined
 
-  constructor(bid: WaiterOwner, { key, ttl, signal }: LockRequest, retry: RetryPolicy) {
+  constructor(bid: WaiterOwner, { key, ttl, signal, isLeadership }: LockRequest, retry: RetryPolicy) {
     this.#bid = bid
     this.key = key
     this.ttl = ttl
     this.retry = retry
+    this.isCandidate = isLeadership === true
     this.deadline = this.startedAt + retry.wait
     this.retriesLeft = retry.retries?.count ?? Infinity
     this.outcome = this.#resolvers.promise

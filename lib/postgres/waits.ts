@@ -13,9 +13,9 @@
 import type { BlockingWait } from './sql'
 
 /**
- * A statement waits for one lock for at most this long, and the next one follows at once. Without the limit there could
- * be a deadlock: CREATE INDEX CONCURRENTLY waits for the snapshot of every running statement, and the holder of the lock
- * may be waiting for that index. It must not be short, because each statement joins the queue in Postgres at the end.
+ * A statement waits for one lock for at most this long, and the next one follows at once. Its snapshot holds up VACUUM, and
+ * also an index build if index-builds.ts has no connection on which to notice that. The limit must not be
+ * short, because each statement joins the queue in Postgres at the end.
  */
 const MAX_LOCK_WAIT_MS = 10_000
 

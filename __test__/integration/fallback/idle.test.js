@@ -46,23 +46,55 @@ test('a held Postgres lock does not hold back VACUUM, even if the default isolat
   })
 })
 
-/** A waiting statement holds a snapshot, which blocks the index build. The provider therefore ends such a statement after 10 s. */
+/** A waiting statement holds a snapshot, which blocks the index build. The provider therefore ends such a statement. */
 const WAITING = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+
+/** The timeout is shorter than a waiting statement, which lasts for ten seconds. */
+async function buildIndex(t) {
+  const pool = openPool(t, pg.url, { lock_timeout: 8000, max: 1 })
+  await pool.query('CREATE TABLE IF NOT EXISTS orders AS SELECT 1 AS customer')
+  await pool.query('CREATE INDEX CONCURRENTLY ON orders (customer)')
+}
 
 for (const options of [{}, { shared: true }]) {
   const how = options.shared ? 'a shared' : 'an exclusive'
   test(`CREATE INDEX CONCURRENTLY finishes under ${how} Postgres lock while another process waits for that lock`, async (t) => {
     const pool = openPool(t, pg.url)
-    await pool.query('CREATE TABLE IF NOT EXISTS orders AS SELECT 1 AS customer')
     const [one, other] = [openProvider(t, pg.url).provider, openProvider(t, pg.url).provider]
     const key = uniqueKey()
     let waiting
     const migrate = async () => {
       waiting = other.withLock(key, 60_000, () => 'next', { wait: 120_000 })
-      if (options.shared) await waitFor(async () => (await pool.query(WAITING)).rows[0].n === 1)
-      await withTimeout(100_000, pool.query('CREATE INDEX CONCURRENTLY ON orders (customer)'))
+      await waitFor(async () => (await pool.query(WAITING)).rows[0].n === 1)
+      await buildIndex(t)
     }
     await one.withLock(key, 60_000, migrate, options)
     assert.equal(await waiting, 'next')
   })
 }
+
+test('a standby does not hold up an index build, even if its pool has no connection to spare', async (t) => {
+  const { provider: leader } = openProvider(t, pg.url)
+  const { provider: standby, pool } = openProvider(t, pg.url, {}, { max: 1 })
+  const lock = await leader.acquire(uniqueKey(), 60_000)
+  const election = standby.runAsLeader(lock.key, 60_000, () => {})
+  await waitFor(() => pool.totalCount === 1)
+
+  for (let build = 0; build < 3; build += 1) await buildIndex(t)
+  await Promise.all([lock.release(), election])
+})
+
+test('a role that may not look for index builds does not keep trying, and its calls are served', async (t) => {
+  const { provider: holder, pool: admin } = openProvider(t, pg.url)
+  await admin.query('CREATE ROLE blind LOGIN; REVOKE EXECUTE ON FUNCTION pg_blocking_pids FROM PUBLIC')
+  const { provider, pool } = openProvider(t, pg.url.replace(/\/\/\w+@/, '//blind@'))
+  const removed = t.mock.fn()
+  pool.on('remove', removed)
+  const lock = await holder.acquire(uniqueKey(), 60_000)
+  const waiting = provider.withLock(lock.key, 60_000, () => {}, { wait: 120_000 })
+
+  await waitFor(() => removed.mock.callCount() > 0)
+  await sleep(1500)
+  await Promise.all([lock.release(), waiting])
+  assert.equal(removed.mock.callCount(), 1)
+})
