@@ -37,6 +37,10 @@ export interface WaitRow {
 /** What a try reports if its server is a replica. */
 export const REPLICA = -1
 
+/** How soon Postgres notices that a waiter has left. An eviction takes this long, so both are below `MAX_CLOSE_MS`. */
+const CHECK_INTERVAL_MS = 20
+const LOGGED_CHECK_INTERVAL_MS = 300
+
 /** Builds the statement that makes Postgres end an idle transaction. Sending it again restarts that time. */
 export function buildKeepAliveSql(idleTimeoutMs: number): string {
   return `SELECT ${setLocal('idle_in_transaction_session_timeout', idleTimeoutMs)}`
@@ -86,7 +90,8 @@ export function buildAdmitsReadersSql(id: string): string {
  * so far, and keeps it out of the server's log.
  *
  * `client_connection_check_interval` lets Postgres notice that a waiting client has gone, so that it holds up
- * nobody. The setting is not available on Windows, so its errors are ignored.
+ * nobody. With `log_lock_waits`, Postgres writes an entry for each such check, so it then checks less often. The setting
+ * is not available on Windows, so its errors are ignored.
  */
 export function buildWaitSql({ ids, firstMs, laterMs, totalMs }: BlockingWait, shared: boolean): string {
   const settings = [
@@ -98,7 +103,9 @@ export function buildWaitSql({ ids, firstMs, laterMs, totalMs }: BlockingWait, s
 
   return `SELECT ${settings.join(', ')};
     DO $$ BEGIN
-      PERFORM ${setLocal('client_connection_check_interval', 20)};
+      PERFORM CASE WHEN current_setting('log_lock_waits')::boolean
+        THEN ${setLocal('client_connection_check_interval', LOGGED_CHECK_INTERVAL_MS)}
+        ELSE ${setLocal('client_connection_check_interval', CHECK_INTERVAL_MS)} END;
     EXCEPTION WHEN OTHERS THEN
     END $$;
     DO $$ DECLARE

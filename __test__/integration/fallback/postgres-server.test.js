@@ -52,6 +52,24 @@ test('waits for different keys add nothing to pg_stat_statements', async (t) => 
   assert.equal(await waitAndCount(TTL - 1000), await waitAndCount(TTL - 2000))
 })
 
+test('with log_lock_waits, a waiter writes only a few entries a second', async (t) => {
+  const { provider: holder, pool: admin } = openProvider(t, pg.url)
+  const options = '-c log_lock_waits=on -c deadlock_timeout=10 -c client_min_messages=log'
+  const { provider, pool } = openProvider(t, pg.url, {}, { options })
+  let entryCount = 0
+  pool.on('connect', (client) => client.on('notice', ({ message }) => (entryCount += /still waiting/.test(message))))
+  const held = await holder.acquire(uniqueKey(), TTL)
+
+  const startedAt = performance.now()
+  const waiting = provider.withLock(held.key, TTL, () => {}, PATIENTLY)
+  await waitFor(async () => entryCount > 0 && (await countWaiters(admin)) === 1)
+  await sleep(1500)
+  await Promise.all([held.release(), waiting])
+
+  const seconds = (performance.now() - startedAt) / 1000
+  assert.ok(entryCount <= 2 + 4 * seconds, `${entryCount} entries in ${seconds} s`)
+})
+
 test('an evicted waiter has left the server before its connection is replaced', async (t) => {
   const { provider: holder, pool: admin } = openProvider(t, pg.url)
   await admin.query('CREATE ROLE limited LOGIN CONNECTION LIMIT 1')
