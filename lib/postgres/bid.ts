@@ -5,14 +5,19 @@
 // where the first is always about to give up: if each began anew, none would last long enough to get the lock. Readers do
 // not wait for each other, so each has a bid of its own.
 //
+// For a *time slice* after a grant, each holder hands its transaction over to the bid's next call. Otherwise a process
+// would get one short call in for each long one of another process, and its queue would only grow.
+//
 // A call whose wait is over is *overdue*. Other calls may be ahead of it although nobody holds the key, so it only ends
 // when its own bid, or one ahead, has a finding from within its lifetime. Each attempt ends with one.
 
+import { TIMING } from '../options/timing'
 import { now } from '../runtime/clock'
 import { Attempts, type AttemptsContext, type AttemptsOwner } from './attempts'
 import { FullPoolError } from './errors'
 import { type Contender, type KeyQueue, Place } from './local-queues'
 import type { AdvisoryLocks } from './sql'
+import type { Transaction } from './transaction'
 import type { Finding, Waiter } from './waiter'
 
 /** What the bids of one provider share. */
@@ -40,6 +45,7 @@ export class Bid implements Contender, AttemptsOwner {
   #attempts: Attempts | null = null
   #finding: Finding | null = null
   #isNew = true
+  #sliceEndsAt = 0
 
   /** @param onEnd is called when the bid has neither calls nor locks left */
   constructor(context: BidContext, locks: AdvisoryLocks, onEnd: () => void) {
@@ -104,12 +110,22 @@ export class Bid implements Contender, AttemptsOwner {
       (waiter, transaction) => {
         this.#attempts = null
         this.isHolding = true
+        this.#sliceEndsAt = now() + TIMING.handoverLimit
         this.place.claim(this.locks.ids)
         waiter.settle(transaction)
         this.report(HELD_HERE)
       },
       () => this.#end(),
     )
+  }
+
+  /** Passes the locks of a holder that is done on to the next call. Returns false if the transaction has to end instead. */
+  handOver(transaction: Transaction): boolean {
+    const next = this.first
+    if (next === undefined || now() >= this.#sliceEndsAt || !transaction.canServe(next.ttl)) return false
+
+    next.settle(transaction)
+    return true
   }
 
   /** Must be called when the transaction of a grant has ended. */

@@ -10,13 +10,18 @@ import { now, systemClock } from '../runtime/clock'
 import type * as api from '../types'
 import type { Transaction } from './transaction'
 
+/** The bid through which a call has got its lock, and in which the next calls of this process are waiting. */
+interface LeaseBid {
+  handOver(transaction: Transaction): boolean
+  onReleased(): void
+}
+
 /** What a call has acquired by the time its lock is granted. */
 interface LeaseParts {
   readonly transaction: Transaction
   readonly attempts: number
   readonly ttlLock: Lease
-  /** Lets the next call of this process ask for the keys. */
-  readonly onEnd: () => void
+  readonly bid: LeaseBid
 }
 
 export const LOSS_MESSAGES: LossMessages = {
@@ -44,7 +49,7 @@ export class PostgresLease extends Lease {
 
   readonly #transaction: Transaction
   readonly #ttlLock: Lease
-  readonly #onEnd: () => void
+  readonly #bid: LeaseBid
   /** When the first TTL ends. With `holdForTtl`, the lock is kept until then. */
   readonly #keepUntil: number
   /** When the lock expires, unless it is renewed. */
@@ -56,12 +61,12 @@ export class PostgresLease extends Lease {
   #isHeldForTtl = false
 
   constructor(issuer: LeaseIssuer, request: LockRequest, parts: LeaseParts) {
-    const { transaction, attempts, ttlLock, onEnd } = parts
+    const { transaction, attempts, ttlLock, bid } = parts
     super(issuer, request, request.ttl, attempts)
     this.id = ttlLock.id
     this.#transaction = transaction
     this.#ttlLock = ttlLock
-    this.#onEnd = onEnd
+    this.#bid = bid
     this.#keepUntil = now() + request.ttl
     this.#expiresAt = request.renew ? Infinity : this.#keepUntil
 
@@ -116,6 +121,7 @@ export class PostgresLease extends Lease {
   protected async releaseInStore(): Promise<api.ReleaseResult> {
     this.poll()
 
+    if (!this.#isLost && this.#endPromise === null) this.#tryToHandOver()
     const outcome = await this.#end()
     return this.#isLost ? 'expired' : outcome
   }
@@ -152,6 +158,14 @@ export class PostgresLease extends Lease {
     return this.#ttlLock.findLoss()?.reason
   }
 
+  /** If the next call of this process takes the transaction, this lease has ended, and must not touch it again. */
+  #tryToHandOver(): void {
+    if (!this.#bid.handOver(this.#transaction)) return
+
+    this.#endPromise = Promise.resolve('released')
+    this.#ttlLock.release()
+  }
+
   #end(): Promise<'released' | 'unknown'> {
     this.#cancelExpiry?.()
     this.#endPromise ??= this.#releaseParts()
@@ -166,7 +180,7 @@ export class PostgresLease extends Lease {
     } catch {
       return 'unknown'
     } finally {
-      this.#onEnd()
+      this.#bid.onReleased()
       this.#ttlLock.release()
     }
   }

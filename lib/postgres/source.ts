@@ -143,16 +143,16 @@ export class PostgresSource implements LockSource, LeaseIssuer {
 
   async #createLease(request: LockRequest, bid: Bid, transaction: Transaction, attempts: number): Promise<Lease> {
     const { key, ttl, renew, signal, holdOptions } = request
-    const onEnd = () => bid.onReleased()
     transaction.keepOpen(ttl)
 
     try {
       const options = { renew, maxHold: holdOptions.maxHold, signal: signal ?? undefined }
       const ttlRequest = parseRequest(this.#memorySettings, 'acquire', String(this.#ttlLockCount++), ttl, options)
       const ttlLock = await this.#memory.acquire(ttlRequest)
-      return new PostgresLease(this, request, { transaction, attempts, ttlLock, onEnd })
+      return new PostgresLease(this, request, { transaction, attempts, ttlLock, bid })
     } catch (error) {
       // The call was aborted, or close() was called, just as Postgres granted the lock.
+      const onEnd = () => bid.onReleased()
       transaction.end().then(onEnd, onEnd)
       throw error instanceof RedlockClosedError && !signal?.aborted ? closedError(key) : error
     }

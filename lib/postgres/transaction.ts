@@ -162,6 +162,11 @@ export class Transaction {
     return this.#getIdleTimeoutMs(ttl) <= this.#getIdleTimeoutMs(this.#longestTtl)
   }
 
+  /** Whether the locks can pass to a call with this TTL without asking Postgres, since nothing casts doubt on them. */
+  canServe(ttl: number): boolean {
+    return this.#lastQuery === null && !this.#isSilent && this.covers(ttl) && !this.hasEnded
+  }
+
   /** Begins the periodic keep-alive, in the async context of the holder, in which its listeners learn of a loss. */
   keepOpen(ttl: number): void {
     this.#longestTtl = ttl
@@ -232,6 +237,8 @@ export class Transaction {
       await this.#lastQuery
       this.#scheduleKeepAlive()
     }
+    // The transaction may have been handed over, with the timer of its last holder.
+    this.#cancelTimer?.()
     this.#cancelTimer = systemClock.after(TIMING.postgresKeepAlive, sendKeepAlive, { unref: true })
   }
 

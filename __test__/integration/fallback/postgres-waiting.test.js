@@ -16,7 +16,7 @@ const {
   startPostgresProxy,
   usePostgres,
 } = require('./postgres')
-const { uniqueKey, LockContendedError, QuorumUnavailableError } = require('../../helpers/quorlock')
+const { overrideTiming, uniqueKey, LockContendedError, QuorumUnavailableError } = require('../../helpers/quorlock')
 const { freePort } = require('../../../testbed/ports')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
@@ -24,6 +24,7 @@ const pg = usePostgres()
 
 const TTL = 60_000
 const PATIENTLY = { wait: 60_000 }
+const TERMINATE_HOLDERS = "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted"
 
 const countBusyConnections = (pool) => pool.totalCount - pool.idleCount
 
@@ -296,7 +297,64 @@ test('the next call inherits the place in the queue for a connection of a call t
   assert.equal(order[0], key)
 })
 
+/** The id of the transaction that holds the only advisory lock. */
+async function findHoldingTransaction(observer) {
+  const { rows } = await observer.query("SELECT virtualtransaction FROM pg_locks WHERE locktype = 'advisory' AND granted")
+  return rows[0]?.virtualtransaction
+}
+
+for (const [sliceMs, transactionCount] of [
+  [600_000, 1],
+  [0, 3],
+]) {
+  test(`with a time slice of ${sliceMs} ms, three queued calls use ${transactionCount} of three transactions`, async (t) => {
+    overrideTiming(t, { handoverLimit: sliceMs })
+    const { provider, observer } = setUp(t)
+    const key = uniqueKey()
+
+    const call = () => provider.withLock(key, TTL, () => findHoldingTransaction(observer), PATIENTLY)
+    const transactions = await Promise.all([call(), call(), call()])
+
+    assert.equal(new Set(transactions).size, transactionCount)
+    assert.equal(await countAdvisoryLocks(observer), 0)
+  })
+}
+
+for (const [loss, ttl, lose] of [
+  ['its connection', TTL, (observer) => observer.query(TERMINATE_HOLDERS)],
+  ['its lock to its TTL', 1000, () => {}],
+]) {
+  test(`a holder that loses ${loss} within a time slice hands nothing over`, async (t) => {
+    overrideTiming(t, { handoverLimit: 600_000 })
+    const { provider, observer } = setUp(t)
+    const first = await provider.acquire(uniqueKey(), ttl)
+    const lost = await findHoldingTransaction(observer)
+    const next = provider.acquire(first.key, ttl, { ...PATIENTLY, renew: true })
+
+    await lose(observer)
+    await waitFor(() => !first.isHeld)
+    assert.equal(await first.release(), 'expired')
+
+    await (await next).extend()
+    assert.ok(![lost, undefined].includes(await findHoldingTransaction(observer)))
+  })
+}
+
+test('after a handover, only the new holder hears that the connection has broken', async (t) => {
+  overrideTiming(t, { handoverLimit: 600_000 })
+  const { provider, observer } = setUp(t)
+  const losses = []
+  provider.on('lost', ({ id }) => losses.push(id))
+  const first = await provider.acquire(uniqueKey(), TTL)
+  const [next] = await Promise.all([provider.acquire(first.key, TTL, PATIENTLY), first.release()])
+
+  await observer.query(TERMINATE_HOLDERS)
+  await waitFor(() => losses.length > 0)
+  assert.deepEqual([losses, await first.release()], [[next.id], 'released'])
+})
+
 test("the statements of each call run in that call's async context", async (t) => {
+  overrideTiming(t, { handoverLimit: 0 })
   const { provider, pool } = setUp(t)
   const request = new AsyncLocalStorage()
   const contexts = []
