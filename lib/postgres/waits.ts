@@ -22,6 +22,9 @@ const MAX_LOCK_WAIT_MS = 10_000
 const FIRST_TURN_MS = 100
 const TURN_GROWTH = 4
 
+/** The wait so far shows how slow the holders are, and a turn that is shorter than their work would be wasted. */
+const MIN_TURN_PER_WAIT = 2
+
 /** The shortest `lock_timeout`, since 0 means none. */
 const NO_WAIT_MS = 1
 
@@ -33,6 +36,7 @@ export class WaitPlan {
   #turnMs = FIRST_TURN_MS
   /** For a bid that polls or is evicted. Otherwise, the turn ends with its statement. */
   #turnEndsAt = 0
+  #firstRefusalAt: number | undefined
 
   constructor(ids: readonly string[], awaitedId: string | null) {
     this.#ids = ids
@@ -72,13 +76,16 @@ export class WaitPlan {
   /** @param id the lock that the step has not got */
   endStep(id: string, now: number): void {
     this.#awaitedId ??= id
+    this.#firstRefusalAt ??= now
 
     if (this.#step === 'turn') {
       this.#step = 'afterTurn'
       this.#awaitedId = id
       this.#turnMs = Math.min(MAX_LOCK_WAIT_MS, this.#turnMs * TURN_GROWTH)
     } else if (id !== this.#awaitedId) {
+      const waitedMs = Math.ceil(now - this.#firstRefusalAt)
       this.#step = 'turn'
+      this.#turnMs = Math.min(MAX_LOCK_WAIT_MS, Math.max(this.#turnMs, MIN_TURN_PER_WAIT * waitedMs))
       this.#turnEndsAt = now + this.#turnMs
     }
   }
