@@ -39,6 +39,8 @@ export class Bid implements Contender, AttemptsOwner {
   readonly #onEnd: () => void
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
+  /** Only looked up when it is needed, because a `Set` finds its first entry by skipping the deleted ones. */
+  #first: Waiter | undefined
   readonly #overdue = new Set<Waiter>()
   #latestDeadline = 0
   /** Null while the bid holds its locks, and until the next call takes over. */
@@ -62,7 +64,8 @@ export class Bid implements Contender, AttemptsOwner {
   // -- The calls
 
   get first(): Waiter | undefined {
-    return this.#waiters.values().next().value
+    this.#first ??= this.#waiters.values().next().value
+    return this.#first
   }
 
   /** Until when some call may still want the locks. */
@@ -88,8 +91,11 @@ export class Bid implements Contender, AttemptsOwner {
   }
 
   remove(waiter: Waiter): void {
-    // The next call may not live as long as the backoff of this one.
-    if (waiter === this.first && this.place.queue === null) this.hurry()
+    if (waiter === this.#first) {
+      this.#first = undefined
+      // The next call may not live as long as the backoff of this one.
+      if (this.place.queue === null) this.hurry()
+    }
 
     this.#waiters.delete(waiter)
     this.#overdue.delete(waiter)

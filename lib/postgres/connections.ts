@@ -2,7 +2,7 @@
 
 import type { Pool, PoolClient } from 'pg'
 import { endOfTurn, now, systemClock, timeoutError } from '../runtime/clock'
-import { FullPoolError } from './errors'
+import { FullPoolError, isPoolTimeout } from './errors'
 
 /** What an attempt says when it asks for a connection. */
 export interface Need {
@@ -175,10 +175,7 @@ export class Connections {
 
       const lastProgressAt = request.askedAt ?? (this.#inUseCount > 0 ? now() : this.#lastReturnAt)
       const extraMs = Math.floor(lastProgressAt + answerTimeoutMs - now())
-      const waitedMs = now() - request.startedAt
-      const error = this.#isSilentSince(request.startedAt)
-        ? timeoutError('no connection', waitedMs)
-        : new FullPoolError(waitedMs)
+      const error = this.#explainDelay(request)
       if (extraMs <= 0) return request.fail(error)
 
       cancel = schedule(extraMs)
@@ -189,6 +186,11 @@ export class Connections {
 
     let cancel = schedule(answerTimeoutMs)
     return () => cancel()
+  }
+
+  #explainDelay({ startedAt }: Request): Error {
+    const waitedMs = now() - startedAt
+    return this.#isSilentSince(startedAt) ? timeoutError('no connection', waitedMs) : new FullPoolError(waitedMs)
   }
 
   /** Whether connections are lacking because Postgres does not reply, and not because others are using them. */
@@ -215,7 +217,7 @@ export class Connections {
     const onError = (error: unknown) => {
       this.#askedCount -= 1
       this.#connectingCount -= connecting
-      if (!request.isSettled) request.fail(error)
+      if (!request.isSettled) request.fail(isPoolTimeout(error) ? this.#explainDelay(request) : error)
 
       // A pool that has ended fails at once, so a direct call would recurse once for each request in the queue.
       systemClock.defer(() => this.#serveQueue())

@@ -13,6 +13,32 @@ export const NODE_NAME = 'postgres'
 /** An error of this package, of Postgres or of the network. */
 type CodedError = Error & { code?: string }
 
+/** The SQLSTATE after a `statement_timeout` or `pg_cancel_backend`. */
+export const QUERY_CANCELED = '57014'
+
+/** The codes for errors that the server has sent, by their SQLSTATE or its class. Any other is an unexpected reply. */
+const VOTE_CODES_BY_SQLSTATE: readonly [prefix: string, code: api.VoteCode][] = [
+  [QUERY_CANCELED, 'TIMEOUT'],
+  ['42501', 'NOPERM'], // insufficient privilege
+  ['53200', 'OOM'], // out of memory, also for the table of locks
+  ['53300', 'CONNECT'], // too many connections
+  ['57P', 'CONNECT'], // the server is starting or stopping, or has ended the session
+  ['08', 'CONNECT'], // connection exception
+  ['28', 'AUTH'], // invalid authorization specification
+]
+
+/** pg gives the errors of its own timeouts no code. This is that of a pool whose connections have all stayed in use. */
+const POOL_TIMEOUT_MESSAGE = 'timeout exceeded when trying to connect'
+const TIMEOUT_MESSAGES = [POOL_TIMEOUT_MESSAGE, 'Connection terminated due to connection timeout', 'Query read timeout']
+
+export function isServerError(error: unknown): boolean {
+  return error instanceof Object && 'severity' in error
+}
+
+export function isPoolTimeout(error: unknown): boolean {
+  return getErrorMessage(error) === POOL_TIMEOUT_MESSAGE
+}
+
 /** The cause of a call that has failed because all connections of the pool were in use. */
 export class FullPoolError extends Error {
   readonly code = 'TIMEOUT'
@@ -56,7 +82,6 @@ function getVoteCode(error: CodedError): api.VoteCode {
   const code = String(error.code)
 
   if (code === 'TIMEOUT' || code === 'NOT_MASTER') return code
-  if (code === '57014') return 'TIMEOUT' // the SQLSTATE `query_canceled`, as after a `statement_timeout`
-  if (code.startsWith('28')) return 'AUTH' // the SQLSTATE class "invalid authorization specification"
-  return 'CONNECT'
+  if (!isServerError(error)) return TIMEOUT_MESSAGES.includes(error.message) ? 'TIMEOUT' : 'CONNECT'
+  return VOTE_CODES_BY_SQLSTATE.find(([prefix]) => code.startsWith(prefix))?.[1] ?? 'PROTOCOL'
 }

@@ -6,6 +6,7 @@ import { type LossMessages, notTransferableError } from '../errors/messages'
 import { NO_VOTES } from '../errors/votes'
 import { Lease, type LeaseIssuer, type ReleaseOutcome } from '../lock/lease'
 import type { LockRequest } from '../options/request'
+import { snapshotAsyncContext } from '../runtime/async-context'
 import { now, systemClock } from '../runtime/clock'
 import type * as api from '../types'
 import type { Transaction } from './transaction'
@@ -71,7 +72,10 @@ export class PostgresLease extends Lease {
     this.#expiresAt = request.renew ? Infinity : this.#keepUntil
 
     ttlLock.whenAborted().then(() => this.poll())
-    transaction.onFault = () => this.poll()
+
+    // The events of a connection run in the async context of the request that has opened it.
+    const runInHolderContext = snapshotAsyncContext()
+    transaction.onFault = () => runInHolderContext(() => this.poll())
   }
 
   protected getValidity(): number {

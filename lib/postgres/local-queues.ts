@@ -41,12 +41,15 @@ export class KeyQueue<T extends Contender> {
     return askerCount >= this.#maxAskers
   }
 
-  hasRoomFor({ shared }: T): boolean {
+  hasRoomFor({ shared }: Pick<T, 'shared'>): boolean {
     if (this.admitted.size === 0) return true
     return shared && !this.isCrowded && this.admitted.values().every((bid) => bid.shared)
   }
 
   admitNext(): void {
+    // This runs for each bid that leaves, and finding the first of many takes long after those before it have left.
+    if (this.queued.size === 0 || !this.hasRoomFor({ shared: true })) return
+
     for (const bid of this.queued) {
       if (!this.hasRoomFor(bid)) return
 

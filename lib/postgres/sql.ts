@@ -78,6 +78,15 @@ function buildTryAllSql({ ids, shared }: AdvisoryLocks): string {
   return ids.slice(0, -1).reduceRight(wrap, `CASE WHEN ${takeAll.join(' AND ')} THEN 0 ELSE ${ids.length} END`)
 }
 
+/**
+ * Builds the statements that free the session's locks after a statement has failed halfway. Behind a pooler, we only
+ * keep the session while a transaction is open, so the failed one is followed by another.
+ */
+export function buildUnlockSql({ ids, shared }: AdvisoryLocks): string {
+  return `ROLLBACK AND CHAIN;
+    SELECT pg_advisory_unlock${shared ? '_shared' : ''}(id) FROM unnest('{${ids}}'::bigint[]) AS id`
+}
+
 /** Builds the statement that finds out whether a lock is free or has only readers. It keeps nothing. */
 export function buildAdmitsReadersSql(id: string): string {
   return `SELECT CASE WHEN pg_try_advisory_lock_shared(${id}) THEN pg_advisory_unlock_shared(${id}) END AS admits`

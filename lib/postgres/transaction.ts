@@ -9,6 +9,7 @@ import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
 import type { Connections } from './connections'
+import { isServerError, QUERY_CANCELED } from './errors'
 import {
   type AdvisoryLocks,
   AWAITED_SESSIONS_SQL,
@@ -16,6 +17,7 @@ import {
   buildAdmitsReadersSql,
   buildKeepAliveSql,
   buildTrySql,
+  buildUnlockSql,
   buildWaitSql,
   REPLICA,
   type TryRow,
@@ -45,10 +47,12 @@ type SocketWithHandle = Duplex & { _handle?: { fd?: number } | null }
 const MIN_IDLE_TIMEOUT_MS = 60_000
 
 /** The SQLSTATEs with which a `lock_timeout` can end a statement, if it strikes just as the lock is granted. */
-const WAIT_ENDED = new Set<unknown>(['55P03', '57014'])
+const WAIT_ENDED = new Set<unknown>(['55P03', QUERY_CANCELED])
 
 /** For how long we wait for Postgres to close an interrupted connection. On Windows, it only does so with the statement's end. */
 const MAX_CLOSE_MS = 500
+
+const MAX_UNLOCK_TRIES = 10
 
 function noop(): void {}
 
@@ -96,7 +100,8 @@ export class Transaction {
   /** Begins the transaction, and takes all of the locks or none. Resolves to null if it has them. */
   async tryLocks(locks: AdvisoryLocks, ttl: number): Promise<Refusal | null> {
     this.#longestTtl = ttl
-    const reply = await this.#query(buildTrySql(locks, this.#getIdleTimeoutMs(ttl)))
+    const sql = buildTrySql(locks, this.#getIdleTimeoutMs(ttl))
+    const reply = await (locks.ids.length > 1 ? this.#queryWithSessionLocks(sql, locks) : this.#query(sql))
     if (!this.#isReleased) this.#connections.onReply(this.#client)
 
     // The application may have told pg to parse integers into something else.
@@ -115,7 +120,8 @@ export class Transaction {
 
   /** Whether a lock that has refused a writer has only readers, or none any more. */
   async admitsReaders(id: string): Promise<boolean> {
-    return getLastRow<{ admits: true | null }>(await this.#query(buildAdmitsReadersSql(id))).admits === true
+    const reply = await this.#queryWithSessionLocks(buildAdmitsReadersSql(id), { ids: [id], shared: true })
+    return getLastRow<{ admits: true | null }>(reply).admits === true
   }
 
   /**
@@ -246,6 +252,27 @@ export class Transaction {
     return withTimeout(timeoutMs, this.#enqueue(query), 'no answer').catch((error: unknown) => {
       this.#destroy()
       throw error
+    })
+  }
+
+  /**
+   * Like `#query`, for a statement that takes locks for the session and frees them again. If it fails in between, closing
+   * the connection is not enough, because a pooler may only roll back and then give the session to another client.
+   */
+  async #queryWithSessionLocks(sql: string, locks: AdvisoryLocks): Promise<Reply> {
+    try {
+      return await withTimeout(this.#answerTimeoutMs, this.#enqueue(sql), 'no answer')
+    } catch (error) {
+      if (isServerError(error)) await withTimeout(this.#answerTimeoutMs, this.#unlock(locks), 'no answer').catch(noop)
+      this.#destroy()
+      throw error
+    }
+  }
+
+  /** Whatever has cancelled the statement before, such as a short `statement_timeout`, may cancel this one too. */
+  async #unlock(locks: AdvisoryLocks, triesLeft = MAX_UNLOCK_TRIES): Promise<void> {
+    await this.#enqueue(buildUnlockSql(locks)).catch((error: DatabaseError) => {
+      return error.code === QUERY_CANCELED && triesLeft > 1 ? this.#unlock(locks, triesLeft - 1) : undefined
     })
   }
 

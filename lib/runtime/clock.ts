@@ -70,7 +70,9 @@ export const systemClock: Clock = Object.freeze({
         ignoreCancellation,
       )
     }
-    wait(Math.min(ms, FIRST_STAGE_MS), { ref: !unref }).then(ms > FIRST_STAGE_MS ? waitForTheRest : fire)
+    // A deadline may have passed already, and Node.js warns of a negative delay.
+    const firstStageMs = Math.max(0, Math.min(ms, FIRST_STAGE_MS))
+    wait(firstStageMs, { ref: !unref }).then(ms > FIRST_STAGE_MS ? waitForTheRest : fire)
 
     return () => {
       isCancelled = true

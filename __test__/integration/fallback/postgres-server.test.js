@@ -52,6 +52,33 @@ test('waits for different keys add nothing to pg_stat_statements', async (t) => 
   assert.equal(await waitAndCount(TTL - 1000), await waitAndCount(TTL - 2000))
 })
 
+test('a call for several keys whose statement fails halfway frees them before it closes its connection', async (t) => {
+  const admin = openPool(t, pg.url)
+  await admin.query(`CREATE SCHEMA failing;
+    CREATE FUNCTION failing.pg_try_advisory_xact_lock(bigint) RETURNS boolean AS 'SELECT 1 / ($1 - $1) = 1' LANGUAGE sql`)
+  const { provider, pool } = openProvider(t, pg.url, {}, { options: '-c search_path=failing,pg_catalog' })
+
+  // As behind a pooler, the session outlives our end of the connection.
+  const close = Promise.withResolvers()
+  t.after(close.resolve)
+  pool.on('connect', (client) => {
+    const end = client.end.bind(client)
+    client.end = (callback) => close.promise.then(() => end(callback))
+  })
+
+  await assert.rejects(provider.tryAcquire([uniqueKey(), uniqueKey(), uniqueKey()], TTL), /PROTOCOL unexpected reply/)
+  const count = await countAdvisoryLocks(admin).finally(close.resolve)
+  assert.equal(count, 0)
+})
+
+test('a function that the role may not call is reported as a missing permission', async (t) => {
+  const admin = openPool(t, pg.url)
+  await admin.query('CREATE ROLE denied LOGIN; REVOKE EXECUTE ON FUNCTION pg_try_advisory_lock(bigint) FROM PUBLIC')
+  const { provider } = openProvider(t, pg.url.replace(/\/\/\w+@/, '//denied@'))
+
+  await assert.rejects(provider.tryAcquire([uniqueKey(), uniqueKey()], TTL), /NOPERM permission denied/)
+})
+
 test('with log_lock_waits, a waiter writes only a few entries a second', async (t) => {
   const { provider: holder, pool: admin } = openProvider(t, pg.url)
   const options = '-c log_lock_waits=on -c deadlock_timeout=10 -c client_min_messages=log'

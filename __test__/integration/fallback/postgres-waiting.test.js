@@ -18,7 +18,7 @@ const {
 } = require('./postgres')
 const { overrideTiming, uniqueKey, LockContendedError, QuorumUnavailableError } = require('../../helpers/quorlock')
 const { freePort } = require('../../../testbed/ports')
-const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
+const { blockEventLoop, sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 
@@ -521,4 +521,36 @@ test('a Postgres that has fallen silent is not reported as a full pool', async (
 
   for (const { reason } of await Promise.allSettled(calls)) assert.match(reason.message, /Postgres is unavailable/)
   proxy.toClient.pass()
+})
+
+test("a pool that queries occupy is reported as full, also after the pool's own timeout", async (t) => {
+  const { provider, pool } = setUp(t, {}, { max: 1 })
+  const client = await pool.connect()
+  pool.options.connectionTimeoutMillis = 50
+
+  const outcome = await provider.tryAcquire(uniqueKey(), TTL).catch((error) => error)
+  client.release()
+  assert.match(outcome.message, /all connections of the Postgres pool are in use/)
+})
+
+test("the listeners of a lock whose connection breaks run in its holder's async context", async (t) => {
+  const { provider, observer } = setUp(t)
+  const request = new AsyncLocalStorage()
+  await request.run('opener', () => provider.withLock(uniqueKey(), TTL, () => {}))
+  await request.run('holder', () => provider.acquire(uniqueKey(), TTL))
+
+  const heardAs = new Promise((resolve) => provider.once('lost', () => resolve(request.getStore())))
+  await observer.query(TERMINATE_HOLDERS)
+  assert.equal(await heardAs, 'holder')
+})
+
+test('a wait that is over before its timer is set causes no warning', async (t) => {
+  const { provider } = setUp(t)
+  const emitWarning = t.mock.method(process, 'emitWarning', () => {})
+  const held = await provider.acquire(uniqueKey(), TTL)
+  const { signal } = new AbortController()
+  signal.addEventListener = () => blockEventLoop(10)
+
+  await assert.rejects(provider.acquire(held.key, TTL, { wait: 5, signal }), LockContendedError)
+  assert.equal(emitWarning.mock.callCount(), 0)
 })
