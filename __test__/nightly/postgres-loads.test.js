@@ -101,6 +101,7 @@ async function runLoad(seed, load, open) {
 
 const { QUORLOCK_TEST_SEED } = process.env
 const seeds = QUORLOCK_TEST_SEED?.split(',').map(Number) ?? Array.from({ length: LOAD_COUNT }, () => randomInt(1e7))
+const slowSeeds = []
 
 for (const seed of seeds) {
   test(`Postgres locks serve the load of seed ${seed} if plain advisory locks do`, async (t) => {
@@ -114,5 +115,10 @@ for (const seed of seeds) {
     t.diagnostic(JSON.stringify({ load, ours, plain }))
     assert.deepEqual([ours.overlapCount, plain.errors], [0, []])
     if (plain.longestWaitMs <= PLAIN_WAIT_MS) assert.deepEqual(ours.errors, [])
+    else slowSeeds.push(seed)
   })
 }
+
+test('plain advisory locks serve at least half of the loads in time, since the others prove nothing', () => {
+  assert.ok(slowSeeds.length <= seeds.length / 2, `they were too slow for the seeds ${slowSeeds}`)
+})

@@ -260,7 +260,7 @@ for (const [ending, options, end] of [
   ['is aborted', {}, (call) => call.abort()],
   ['times out', { wait: 2000 }, (call) => call.outcome],
 ]) {
-  test(`the next call inherits the place in Postgres of a call that ${ending}, whatever its TTL`, async (t) => {
+  test(`a call that was queued before the wait began inherits the place of one that ${ending}, whatever its TTL`, async (t) => {
     const { provider, pool, rival, waitForWaiters } = setUp(t, { maxTtl: 600_000 })
     let connection
     pool.on('acquire', (client) => (connection = client))
@@ -281,6 +281,41 @@ for (const [ending, options, end] of [
     await (await late.outcome).release()
   })
 }
+
+test('a call that arrives during the wait of one that then times out queues anew in Postgres', async (t) => {
+  const { provider, rival, waitForWaiters } = setUp(t)
+  const held = await rival.acquire(uniqueKey(), TTL)
+  const earlier = startCall(provider, held.key, { wait: 3000 })
+  await waitForWaiters(1)
+
+  const order = []
+  const call = (locks, name) => locks.withLock(held.key, TTL, () => order.push(name), PATIENTLY)
+  const calls = [call(provider, 'same process'), call(openProvider(t, pg.url).provider, 'other process')]
+  await waitForWaiters(2)
+  await earlier.outcome
+
+  // The statement ends at the earlier call's deadline, and another one takes its place.
+  const observer = openPool(t, pg.url)
+  const text = `SELECT FROM pg_locks JOIN pg_stat_activity USING (pid)
+    WHERE NOT granted AND query_start > (SELECT min(xact_start) FROM pg_stat_activity) + interval '2.9 s'`
+  await waitFor(async () => (await observer.query(text)).rowCount > 0)
+  await Promise.all([held.release(), ...calls])
+  assert.deepEqual(order, ['other process', 'same process'])
+})
+
+test('of a burst of readers for a busy key, no more ask Postgres than the pool has connections', async (t) => {
+  const { provider, rival, waitForWaiters } = setUp(t, {}, { max: 4 })
+  const held = await rival.acquire(uniqueKey(), TTL)
+  const read = () => provider.withLock(held.key, TTL, (lock) => lock.attempts, { shared: true, ...PATIENTLY })
+  const reads = Promise.all(Array.from({ length: 100 }, read))
+
+  await waitForWaiters(3)
+  await sleep(200)
+  await held.release()
+
+  const refusedCount = (await reads).filter((attempts) => attempts > 1).length
+  assert.ok(refusedCount <= 4, `${refusedCount} readers were refused`)
+})
 
 test('the next call inherits the place in the queue for a connection of a call that is aborted', async (t) => {
   const { provider } = setUp(t, {}, { max: 1 })
