@@ -9,7 +9,7 @@ const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { openPool, openProvider, usePostgres } = require('./postgres')
 const { overrideTiming, uniqueKey } = require('../../helpers/quorlock')
-const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
+const { sleep, waitFor } = require('../../../testbed/wait')
 
 const pg = usePostgres()
 

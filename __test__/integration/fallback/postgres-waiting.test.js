@@ -334,7 +334,9 @@ test('the next call inherits the place in the queue for a connection of a call t
 
 /** The id of the transaction that holds the only advisory lock. */
 async function findHoldingTransaction(observer) {
-  const { rows } = await observer.query("SELECT virtualtransaction FROM pg_locks WHERE locktype = 'advisory' AND granted")
+  const { rows } = await observer.query(
+    "SELECT virtualtransaction FROM pg_locks WHERE locktype = 'advisory' AND granted",
+  )
   return rows[0]?.virtualtransaction
 }
 
