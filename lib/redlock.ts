@@ -231,7 +231,7 @@ export abstract class BaseRedlock<out Fencing extends boolean = boolean> extends
  * These rules apply to the whole API:
  *
  * - All durations are in milliseconds, and those that you pass must be integers.
- * - An option that is `undefined` counts as not set.
+ * - An option that is `undefined` counts as not set, except for `nodes` and `keyPrefix`, where it is an error.
  * - Invalid input, including an unknown option, causes a `TypeError` or `RangeError` with one of Node.js's error codes
  *   before anything is sent. A method that returns a promise rejects with it instead of throwing.
  *

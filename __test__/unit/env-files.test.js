@@ -4,6 +4,7 @@
 
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
+const { Redlock } = require('../..')
 const { nodesFromEnv } = require('../../dist/options/env')
 const { parseOptions } = require('../../dist/options/settings')
 const { PostgresLockProvider } = require('../../dist/postgres')
@@ -23,6 +24,8 @@ for (const [prefix, cause] of [
   ['\ufeffshop:', 'invisible'],
   ['shop: ', 'space'],
   ['shop: # production', 'comment'],
+  ['undefined:', 'unset'],
+  ['shop_undefined_', 'unset'],
 ]) {
   test(`the prefix or namespace ${JSON.stringify(prefix)} is refused with its cause`, () => {
     const refusal = (name) => ({ code: 'ERR_INVALID_ARG_VALUE', message: new RegExp(`^${name} must [^;]*${cause}`) })
@@ -30,6 +33,16 @@ for (const [prefix, cause] of [
     assert.throws(() => new PostgresLockProvider({ pool, namespace: prefix }), refusal('namespace'))
   })
 }
+
+test('a prefix or namespace that is undefined is refused, and the message says how to ask for the default', () => {
+  const refusal = (message) => ({ code: 'ERR_INVALID_ARG_TYPE', message })
+  const keyPrefix = undefined
+
+  assert.throws(() => parseOptions({ nodes, keyPrefix }), refusal(/^keyPrefix must .* write \?\? '' /))
+  assert.throws(() => Redlock.fromEnv({ QUORLOCK_NODES: nodes }, { keyPrefix }), refusal(/^keyPrefix must /))
+  assert.throws(() => new PostgresLockProvider({ pool, namespace: undefined }), refusal(/ write \?\? 'quorlock' /))
+  assert.equal(parseOptions({ nodes: 'memory', keyPrefix }).native.keyPrefix, '')
+})
 
 test('the refusal of a prefix does not print the comment or the lines that have slipped into it', () => {
   for (const keyPrefix of ['shop:\nPASSWORD=s3cret', '"shop:\r\nPASSWORD=s3cret', 'shop: # password s3cret']) {

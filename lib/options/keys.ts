@@ -23,7 +23,10 @@ const MAX_BYTES_PER_UNIT = 3
 /** Any quote but an apostrophe within a word, since a variable may stand anywhere in a prefix. */
 const QUOTE = /["`“”]|(?<![\p{L}\p{M}\p{N}])['‘’]|['‘’](?![\p{L}\p{N}])/u
 
-/** What one reader of an env file leaves in a value and another removes. The first match names the cause. */
+const UNSET_VARIABLE = 'which comes from a variable that is unset, or is read before its .env file has been loaded'
+const NO_PREFIX_HINT = "If it is meant to be empty then, write ?? '' after it"
+
+/** What one reader of an env file leaves in a value and another removes, or has not loaded at all. The first match names the cause. */
 const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])[] = [
   [/\r/, 'not contain a carriage return, which a file with Windows line endings (CRLF) leaves behind'],
   [/\n/, 'not contain a line break, which a value that is read from a file often ends with'],
@@ -31,6 +34,7 @@ const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])
   [/^\s|\s$/, 'not begin or end with a space'],
   [QUOTE, 'not contain a quote, which docker run --env-file does not remove'],
   [/\s#/, 'not contain " #", which begins a comment in an env file'],
+  [/(?<![\p{L}\p{N}])undefined(?![\p{L}\p{N}])/u, `not contain "undefined", ${UNSET_VARIABLE}. ${NO_PREFIX_HINT}`],
 ]
 
 const expectKey = () => `be a string of 1 to ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`
@@ -80,6 +84,19 @@ export function validateKeyPrefix(prefix: unknown, name = 'keyPrefix'): string {
   }
   if (prefix !== '') validateKey(prefix, name)
   return prefix
+}
+
+/**
+ * Other options count as not set if they are undefined. But a process that has lost its prefix would exclude nobody.
+ *
+ * @param defaultValue what applies if the option is left out
+ */
+export function assertNotUndefined(options: object, name: 'keyPrefix' | 'namespace', defaultValue: string): void {
+  if (!(name in options) || Reflect.get(options, name) !== undefined) return
+
+  const error = invalidArgType(name, `not be undefined, ${UNSET_VARIABLE}`, undefined)
+  error.message += `. If no ${name} of your own is meant then, write ?? '${defaultValue}' after it`
+  throw error
 }
 
 export function hasEnvFileResidue(prefix: string): boolean {

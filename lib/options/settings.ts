@@ -9,7 +9,7 @@ import { FAKE_CLUSTER } from '../runtime/symbols'
 import { createClientName } from '../storage/client-name'
 import { getPartitionPrefix, PARTITION_TAGS } from '../storage/partitions'
 import { shareProviders } from './credentials'
-import { assertNoEnvFileResidue } from './keys'
+import { assertNoEnvFileResidue, assertNotUndefined } from './keys'
 import { type CredentialProviders, type ParsedNodes, parseNodes, tagNodes, validateSharded } from './nodes'
 import { assertNoClientPrefix, findClientPrefix, isRedisClient } from './redis-clients'
 import { DEFAULT_RETRY, getTryPeriodMs, type RetryOptions, type RetryPolicy, resolveRetry } from './retry'
@@ -137,6 +137,7 @@ export function parseOptions(input: unknown): Settings {
 
 /** A client's own prefix is taken as it is, because programs that lock through that client use exactly that text. */
 function checkPrefixSpelling(keyPrefix: string, options: UnknownObject): void {
+  assertNotUndefined(options, 'keyPrefix', '')
   if (Reflect.get(options, IS_CLIENT_PREFIX) === true) return
 
   const clientPrefix = findClientPrefix(options.nodes) ?? ''

@@ -7,7 +7,7 @@ import { BaseLockProvider } from '../calls/base-lock-provider'
 import { invalidArgType, invalidArgValue } from '../errors/arguments'
 import { MAX_MS, validateInteger, validateKnownOptions, validateObject } from '../errors/validate'
 import { Emitter } from '../events/emitter'
-import { assertNoEnvFileResidue } from '../options/keys'
+import { assertNoEnvFileResidue, assertNotUndefined } from '../options/keys'
 import { parseOptions } from '../options/settings'
 import { getOptionNames } from '../options/table'
 import type * as api from '../types'
@@ -29,6 +29,7 @@ const PROVIDER_OPTIONS: readonly (keyof PostgresLockOptions)[] = [
   'maxHold',
 ]
 
+const DEFAULT_NAMESPACE = 'quorlock'
 const MAX_NAMESPACE_BYTES = 512
 
 /** Nothing notifies a call that cannot wait inside Postgres, so it polls more often than it would with Redis. */
@@ -185,8 +186,9 @@ function parseProviderOptions(options: PostgresLockOptions): PostgresSettings {
   const isBarePool = typeof validateObject('options', options, expected).connect === 'function'
   if (isBarePool) throw invalidArgType('options', expected, options)
   validateKnownOptions('options', options, PROVIDER_OPTIONS)
+  assertNotUndefined(options, 'namespace', DEFAULT_NAMESPACE)
 
-  const { pool, namespace = 'quorlock', answerTimeout = 2000, wait = 6550, ...otherOptions } = options
+  const { pool, namespace = DEFAULT_NAMESPACE, answerTimeout = 2000, wait = 6550, ...otherOptions } = options
   const memoryNode = `memory:postgres ${randomUUID()}`
   const settings = parseOptions({ ...otherOptions, nodes: memoryNode, wait })
 

@@ -22,11 +22,12 @@ export interface PostgresLockOptions {
   pool: PostgresPool
 
   /**
-   * Locks exclude each other only within the same namespace, which is a string of at most 512 UTF-8 bytes.
+   * Locks exclude each other only within the same namespace, which is a string of at most 512 UTF-8 bytes. As for a
+   * `keyPrefix`, `undefined` is an error.
    *
    * @default 'quorlock'
    */
-  namespace?: string | undefined
+  namespace?: string
 
   /**
    * How long a call may wait for a lock, in milliseconds: 0 to 2^31 - 1, or `Infinity`.

@@ -47,9 +47,12 @@ export interface RedlockOptions<Fencing extends boolean = boolean> {
    * A prefix for every key, of at most 512 UTF-8 bytes. Only clients with the same prefix exclude each other. On a
    * Redis Cluster, it must contain a hash tag, as in `'{locks}:'`, unless you set {@link RedlockOptions.sharded}.
    *
+   * `undefined` is an error, since an unset variable would otherwise move the locks. If your prefix is optional, write
+   * `process.env.LOCK_PREFIX ?? ''`.
+   *
    * @default ''
    */
-  keyPrefix?: string | undefined
+  keyPrefix?: string
 
   /**
    * Spreads the locks over the shards of a Redis Cluster, instead of keeping them all on one. It costs 16 connections
