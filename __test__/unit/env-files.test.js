@@ -23,6 +23,9 @@ for (const [prefix, cause] of [
   ['shop:\n', 'line break'],
   ['\ufeffshop:', 'invisible'],
   ['shop: ', 'space'],
+  ['shop:prod :', 'space'],
+  ['shop: prod:', 'space'],
+  ['{prod }:', 'space'],
   ['shop: # production', 'comment'],
   ['undefined:', 'unset'],
   ['shop_undefined_', 'unset'],
@@ -50,10 +53,21 @@ test('the refusal of a prefix does not print the comment or the lines that have 
   }
 })
 
+test("what follows a client's own prefix is checked like any other", () => {
+  const client = { host: '127.0.0.1', port: 1, keyPrefix: '"shop":' }
+  const parse = (rest) => parseOptions({ nodes: client, keyPrefix: client.keyPrefix + rest })
+
+  for (const rest of ['"prod":', 'prod\r:', 'prod :', ' prod:', 'undefined:']) {
+    assert.throws(() => parse(rest), { code: 'ERR_INVALID_ARG_VALUE' }, rest)
+  }
+  assert.equal(parse('mutex:').native.keyPrefix, '"shop":mutex:')
+})
+
 test("an unusual prefix is kept if it is well-formed, a client's own, or for locks in memory", () => {
   for (const options of [
     { nodes, keyPrefix: "bob's shop:" },
     { nodes, keyPrefix: 'l’été:' },
+    { nodes, keyPrefix: 'My App:' },
     { nodes: { host: '127.0.0.1', port: 1, keyPrefix: 'shop ' }, keyPrefix: 'shop ' },
     { nodes: 'memory', keyPrefix: 'shop ' },
   ]) {

@@ -34,6 +34,7 @@ const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])
   [/^\s|\s$/, 'not begin or end with a space'],
   [QUOTE, 'not contain a quote, which docker run --env-file does not remove'],
   [/\s#/, 'not contain " #", which begins a comment in an env file'],
+  [/\s[:{}]|[:{}]\s/, 'not have a space beside a colon or a brace, which an env file can leave around a value'],
   [/(?<![\p{L}\p{N}])undefined(?![\p{L}\p{N}])/u, `not contain "undefined", ${UNSET_VARIABLE}. ${NO_PREFIX_HINT}`],
 ]
 
@@ -106,9 +107,12 @@ export function hasEnvFileResidue(prefix: string): boolean {
 /**
  * Refuses a prefix or namespace that looks like the raw text of an env file, because its locks would not exclude those
  * of a process that has parsed the same line. We do not trim it, because that would rename the keys silently.
+ *
+ * @param trustedLength how many characters at the start are not checked
  */
-export function assertNoEnvFileResidue(name: string, prefix: string): void {
-  const [, expected] = ENV_FILE_RESIDUES.find(([pattern]) => pattern.test(prefix)) ?? []
+export function assertNoEnvFileResidue(name: string, prefix: string, trustedLength = 0): void {
+  const checked = prefix.slice(trustedLength)
+  const [, expected] = ENV_FILE_RESIDUES.find(([pattern]) => pattern.test(checked)) ?? []
   if (expected === undefined) return
 
   // What follows a line break or begins a comment is other text of the env file, which may be a password.

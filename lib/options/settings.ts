@@ -135,15 +135,16 @@ export function parseOptions(input: unknown): Settings {
   })
 }
 
-/** A client's own prefix is taken as it is, because programs that lock through that client use exactly that text. */
+/**
+ * A client's own prefix is taken as it is, because programs that lock through that client use exactly that text. What
+ * follows it is checked.
+ */
 function checkPrefixSpelling(keyPrefix: string, options: UnknownObject): void {
   assertNotUndefined(options, 'keyPrefix', '')
   if (Reflect.get(options, IS_CLIENT_PREFIX) === true) return
 
   const clientPrefix = findClientPrefix(options.nodes) ?? ''
-  if (clientPrefix !== '' && keyPrefix.startsWith(clientPrefix)) return
-
-  assertNoEnvFileResidue('keyPrefix', keyPrefix)
+  assertNoEnvFileResidue('keyPrefix', keyPrefix, keyPrefix.startsWith(clientPrefix) ? clientPrefix.length : 0)
 }
 
 /** The settings of each partition of an instance with `sharded: true`. They differ only in their key prefix. */
