@@ -75,6 +75,9 @@ const features = {
     async function check(app) {
       const { currentLock, getRedlockToken } = load('quorlock/nestjs')
       await app.get(getRedlockToken()).withLock(uniqueKey(), 60_000, (lock) => assert.equal(currentLock(), lock))
+
+      await using own = new (load('quorlock').Redlock)({ nodes: 'memory' })
+      await own.withLock(uniqueKey(), 60_000, (lock) => assert.equal(currentLock(), lock))
     }
     return { provider: class {}, check }
   },

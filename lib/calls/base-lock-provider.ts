@@ -14,7 +14,7 @@ import type { RedlockEvents } from '../events/types'
 import { HeldLeases } from '../lock/held-leases'
 import type { LockCallback } from '../lock/source'
 import { CONTROL, type Control, INTERFACE_VERSION } from '../runtime/control'
-import { CAMPAIGNS, LOCK_CONTEXT, PARTS } from '../runtime/symbols'
+import { CAMPAIGNS, PARTS } from '../runtime/symbols'
 import type {
   AcquireOptions,
   BatchOptions,
@@ -33,7 +33,7 @@ import { type BatchCallback, type BatchHost, createBatch } from './batch'
 import type { CallContext, ProviderParts } from './context'
 import { createLock } from './create-lock'
 import { Campaigns } from './leader-election'
-import { type LockCall, type LockContext, NO_LOCK_CONTEXT } from './lock-context'
+import { getLockContext, type LockCall } from './lock-context'
 import { claim, withLock } from './with-lock'
 
 /**
@@ -159,7 +159,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     ttl: number,
     fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
   ): Promise<T | undefined> {
-    return this[LOCK_CONTEXT].aroundCall(call, fn as LockCallback<T>, (run) =>
+    return getLockContext().aroundCall(call, fn as LockCallback<T>, (run) =>
       withLock(this.#context, method, call.key, ttl, run, call.options),
     )
   }
@@ -267,7 +267,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     } = {},
   ): Promise<void> {
     const call = { redlock: this, key, options, where: 'runAsLeader()' }
-    return this[LOCK_CONTEXT].aroundCall(call, fn as LockCallback<unknown>, (run) =>
+    return getLockContext().aroundCall(call, fn as LockCallback<unknown>, (run) =>
       this.#campaigns.run(key, ttl, run, options),
     )
   }
@@ -325,7 +325,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
         this.#withLock('withLock', { ...caller, key, options }, ttl, serve) as Promise<T>,
 
       // Each caller waits in its own async context, but `fn` runs in that of `batch()`, and needs the lock added there.
-      runInLockContext: (lock, run) => this[LOCK_CONTEXT].run(lock, run, { ...caller, key: lock.key, options }),
+      runInLockContext: (lock, run) => getLockContext().run(lock, run, { ...caller, key: lock.key, options }),
     }
 
     return createBatch(this.#context.settings, host, { key, ttl, fn: fn as BatchCallback<Lock, Item, Result>, options })
@@ -530,11 +530,6 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
   /** @internal */
   get [CAMPAIGNS](): Campaigns | undefined {
     return #campaigns in this ? this.#campaigns : undefined
-  }
-
-  /** @internal */
-  get [LOCK_CONTEXT](): LockContext {
-    return NO_LOCK_CONTEXT
   }
 
   /** @internal */

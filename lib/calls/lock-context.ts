@@ -1,7 +1,8 @@
-// The hook by which a subclass gives the callbacks of its locks an async context. Only the instances of the NestJS
-// module do, because only that module has `currentLock()`, and a context has a cost for each call.
+// The hook by which `quorlock/nestjs` gives the callbacks of all instances an async context, once it has been loaded.
+// Other processes have no `currentLock()`, and so do not pay for a context in each call.
 
 import type { LockCallback } from '../lock/source'
+import { INTERFACE_VERSION } from '../runtime/control'
 import type { Lock, LockKey, WithLockOptions } from '../types'
 
 /** Describes a call that takes a callback. Its arguments have not been validated yet. */
@@ -25,7 +26,21 @@ export interface LockContext {
   run<T>(lock: Lock, fn: () => T, call: LockCall): T
 }
 
-export const NO_LOCK_CONTEXT: LockContext = {
+const NO_LOCK_CONTEXT: LockContext = {
   aroundCall: (_call, fn, start) => start(fn),
   run: (_lock, fn) => fn(),
+}
+
+/** All copies of the package with this version of the interface share the hook, since only one may have loaded NestJS. */
+const HOOK = Symbol.for(`quorlock.lockContext.${INTERFACE_VERSION}`)
+
+if (!(HOOK in globalThis)) Object.defineProperty(globalThis, HOOK, { value: { context: NO_LOCK_CONTEXT } })
+const hook: { context: LockContext } = Reflect.get(globalThis, HOOK)
+
+export function getLockContext(): LockContext {
+  return hook.context
+}
+
+export function setLockContext(context: LockContext): void {
+  hook.context = context
 }

@@ -3,13 +3,14 @@
 
 import { createHash } from 'node:crypto'
 import { BaseLockProvider } from '../calls/base-lock-provider'
+import { getLockContext } from '../calls/lock-context'
 import { argError, invalidArgType } from '../errors/arguments'
 import { Emitter } from '../events/emitter'
 import type { LockCallback } from '../lock/source'
 import { parseOptions, type Settings } from '../options/settings'
 import { BaseRedlock, createParts, Redlock } from '../redlock'
 import { type Control, getControl } from '../runtime/control'
-import { FAKE_CLUSTER, LOCK_CONTEXT, PARTS } from '../runtime/symbols'
+import { FAKE_CLUSTER, PARTS } from '../runtime/symbols'
 import type { HeldLock, LockOf, Stats } from '../types'
 import { FallbackSource } from './fallback-source'
 
@@ -86,7 +87,7 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
     options?: Parameters<Redlock['runAsLeader']>[3],
   ): Promise<void> {
     const call = { redlock: this, key, options, where: 'runAsLeader()' }
-    return this[LOCK_CONTEXT].aroundCall(call, fn as LockCallback<unknown>, (run) =>
+    return getLockContext().aroundCall(call, fn as LockCallback<unknown>, (run) =>
       this.#primary.runAsLeader(key, ttl, run, options),
     )
   }

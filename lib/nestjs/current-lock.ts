@@ -8,15 +8,14 @@ import { type EnclosingLock, enclosingLocks } from './shared-state'
 
 /**
  * Returns the innermost lock in the current async context: that of a method with `@WithLock`, `@TryWithLock` or
- * `@DistributedCron`, or that of a callback of {@link RedlockService} or another instance that `RedlockModule` has
- * created.
+ * `@DistributedCron`, or that of a callback of any instance, such as {@link RedlockService}, a `PostgresLockProvider` or
+ * a `TestRedlock`.
  *
  * The context follows `await` and `for await`. In a library's callback or a stream's listener, as with `pg`, the result
  * can be another request's lock or none, so for those, call this once at the top of the method.
  *
  * Outside any lock, the result is undefined. Work that outlives its lock still gets that lock, whose signal has
- * aborted, so that `currentLock()?.signal.throwIfAborted()` stops it. It never returns a lock from `acquire()`, or from
- * a direct call to a `Redlock` or `TestRedlock` that you have created yourself.
+ * aborted, so that `currentLock()?.signal.throwIfAborted()` stops it. It never returns a lock from `acquire()`.
  *
  * If the instance has `fencing: true`, write `currentLock<true>()` to get the type with `fencingToken`. Without that
  * option, reading the token throws.

@@ -1,14 +1,14 @@
 // Gives lock calls an async context: `currentLock()` works in their callbacks (current-lock.ts), and a call that waits
-// for its own caller is detected (self-deadlock.ts). The decorators and the instances of RedlockModule both do that
-// through callWithLockContext().
+// for its own caller is detected (self-deadlock.ts). The decorators do that through callWithLockContext(), and so
+// does every instance once this file has been loaded.
 
-import type { LockCall, LockContext } from '../calls/lock-context'
+import { type LockCall, setLockContext } from '../calls/lock-context'
 import type { LockCallback } from '../lock/source'
 import { getEnclosingLocks, runInLockContext, runOutsideLockContext } from './current-lock'
 import { watchForSelfDeadlock } from './self-deadlock'
 import { sharedState } from './shared-state'
 
-export const ASYNC_LOCK_CONTEXT: LockContext = { aroundCall: callWithLockContext, run: runInLockContext }
+setLockContext({ aroundCall: callWithLockContext, run: runInLockContext })
 
 /** A callback that can take `contextMark` by an assignment, which costs a fraction of `Reflect.set()`. */
 type MarkedCallback<T> = LockCallback<T> & Record<symbol, boolean>
@@ -28,7 +28,7 @@ export function callWithLockContext<T, Result>(
   callback: LockCallback<T>,
   start: (callback: LockCallback<T>) => Promise<Result>,
 ): Promise<Result> {
-  // A decorator provides the context itself, because its Redlock may be a test's mock. RedlockService must not watch
+  // A decorator provides the context itself, because its Redlock may be a test's mock. The instance must not watch
   // the same call again.
   if (hasContext(callback) || !isValidCallback(callback)) return start(callback)
 

@@ -25,8 +25,9 @@ import {
   validateKnownOptions,
   validateObject,
 } from '../errors/validate'
+import { FallbackLock } from '../fallback/fallback-lock'
 import { allowedOptions } from '../options/table'
-import { Redlock } from '../redlock'
+import type { Redlock } from '../redlock'
 import { getControl } from '../runtime/control'
 import { getErrorMessage } from '../runtime/warnings'
 import type { RedlockOptions } from '../types'
@@ -45,7 +46,7 @@ import type {
 } from './module-options'
 import { optional, requireFromNest } from './nest-dependency'
 import { RedlockHooksModule, RedlockShutdownHookModule } from './outer-hooks.module'
-import { FallbackService, RedlockService } from './redlock.service'
+import { RedlockService } from './redlock.service'
 import { RedlockExceptionFilter } from './redlock-exception.filter'
 import { getApplicationState, type OuterHookListener, sharedState } from './shared-state'
 import {
@@ -386,10 +387,8 @@ function parseSettings(
     // The Redlock would reject an unknown name too, but it could not list or suggest the module's own options.
     validateKnownOptions('options', rest, knownNames)
 
-    // Only the instance that users call provides the async context, so that it also covers the locks of a fallback.
-    const Primary = fallback === undefined ? RedlockService : Redlock
-    const redlock = hasNodes ? new Primary(rest as RedlockOptions) : Primary.fromEnv(process.env, rest)
-    return fallback === undefined ? redlock : new FallbackService(redlock, fallback)
+    const redlock = hasNodes ? new RedlockService(rest as RedlockOptions) : RedlockService.fromEnv(process.env, rest)
+    return fallback === undefined ? redlock : new FallbackLock(redlock, fallback)
   }
 
   // Nest keeps this object among its providers, and code that prints those must not print the passwords, so `create` is

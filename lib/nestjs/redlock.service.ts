@@ -2,11 +2,7 @@
 // differs from a plain Redlock in that its calls have an async context (lock-context.ts).
 
 import { Inject } from '@nestjs/common'
-import type { LockContext } from '../calls/lock-context'
-import { FallbackLock } from '../fallback/fallback-lock'
 import { Redlock } from '../redlock'
-import { LOCK_CONTEXT } from '../runtime/symbols'
-import { ASYNC_LOCK_CONTEXT } from './lock-context'
 import { sharedState } from './shared-state'
 import { getRedlockToken } from './tokens'
 
@@ -19,7 +15,7 @@ const LISTED_AS_PROVIDER_MESSAGE =
  * The default {@link Redlock} of the application, as a class that Nest can inject by its type. If the module has the
  * option `fencing`, declare it as `RedlockService<true>`, so that its locks have a `fencingToken`.
  *
- * Unlike a plain Redlock, it knows which locks the running code holds. {@link currentLock} works in the callbacks of
+ * As with every instance in a process that has loaded `quorlock/nestjs`, {@link currentLock} works in the callbacks of
  * `withLock`, `tryWithLock`, `runAsLeader` and `batch`. If one of these calls waits for a lock that its own caller
  * holds, the log says so after a second (`QUORLOCK_REENTRANT`), and the call's error has `reentrant: true`.
  *
@@ -37,25 +33,9 @@ export class RedlockService<out Fencing extends boolean = boolean> extends Redlo
 
     super(...args)
   }
-
-  /** @internal */
-  override get [LOCK_CONTEXT](): LockContext {
-    return ASYNC_LOCK_CONTEXT
-  }
 }
 
 sharedState.serviceClasses.add(RedlockService)
-
-/**
- * What the module provides in place of a RedlockService if it has the option `fallback`.
- *
- * @internal
- */
-export class FallbackService extends FallbackLock<boolean> {
-  override get [LOCK_CONTEXT](): LockContext {
-    return ASYNC_LOCK_CONTEXT
-  }
-}
 
 /**
  * Injects the {@link Redlock} with this name into a constructor parameter or a property.

@@ -8,8 +8,8 @@
 import type { Inspection } from '../types'
 
 /**
- * The version of {@link Control} and of the NestJS module's `SharedState`. Raise it with every change to either, or to
- * a type that they refer to.
+ * The version of {@link Control}, of `LockContext` and of the NestJS module's `SharedState`. Raise it with every change
+ * to one of them, or to a type that they refer to.
  */
 export const INTERFACE_VERSION = 1
 

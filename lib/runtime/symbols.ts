@@ -7,9 +7,6 @@
  */
 export const PARTS: unique symbol = Symbol('parts')
 
-/** A getter for the hook of calls/lock-context.ts, which the instances of the NestJS module override. */
-export const LOCK_CONTEXT: unique symbol = Symbol('lockContext')
-
 /** A getter for the `Campaigns` of an instance. A mock that inherits it gets undefined. */
 export const CAMPAIGNS: unique symbol = Symbol('campaigns')
 

@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { type Lock, Redlock } from 'quorlock'
+import { FallbackLock, type Lock, Redlock } from 'quorlock'
 import { currentLock, RedlockModule, RedlockService, WithLock } from 'quorlock/nestjs'
 import { TestRedlock } from 'quorlock/testing'
 import { failureOf, freePort, memory, Recorder, start, waitFor } from './support.js'
@@ -142,10 +142,11 @@ for (const [method, call] of Object.entries(calls)) {
     }
   })
 
-  test(`currentLock() returns undefined inside ${method}() of a TestRedlock, or of a Redlock created outside RedlockModule`, async (t) => {
-    for (const redlock of [new Redlock({ nodes: memory() }), new TestRedlock()]) {
+  test(`currentLock() returns the lock inside ${method}() of instances that were created outside RedlockModule`, async (t) => {
+    const withFallback = new FallbackLock(new TestRedlock(), 'local')
+    for (const redlock of [new Redlock({ nodes: memory() }), new TestRedlock(), withFallback]) {
       t.after(() => redlock.close())
-      await call(redlock, 'lock:order', () => assert.equal(currentLock(), undefined))
+      await call(redlock, 'lock:order', (lock) => assert.equal(currentLock(), lock))
     }
   })
 }
