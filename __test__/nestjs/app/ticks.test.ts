@@ -405,7 +405,7 @@ test('by default, a run keeps its lock for as long as it takes', async (t) => {
   )
 })
 
-test('with waitForCompletion, a replica leaves out the ticks that are due during its own run, without a warning', async (t) => {
+test('with waitForCompletion, a replica leaves out the ticks that are due during its own run, and warns of each', async (t) => {
   const { addReplica, pass, getProblems } = createCluster(t)
   const finished = createDeferred()
   t.after(finished.resolve)
@@ -416,7 +416,28 @@ test('with waitForCompletion, a replica leaves out the ticks that are due during
   finished.resolve()
   await pass(0.5 * SECOND)
   await pass(0.5 * SECOND)
-  assert.deepEqual([runs, getProblems()], [['12:00:31', '12:00:34'], []])
+  assert.deepEqual(runs, ['12:00:31', '12:00:34'])
+  assert.equal(getProblems().length, 2)
+  for (const line of getProblems()) {
+    assert.match(
+      line,
+      /Job\.run.* was skipped, .*12:00:31.* is still running\. .*restart .* in place of waitForCompletion/,
+    )
+  }
+})
+
+test('in a fallback, only the replica whose run hangs warns of each tick that it skips', async (t) => {
+  const { nodes, addReplica, pass, getProblems } = createCluster(t)
+  const finished = createDeferred()
+  t.after(finished.resolve)
+  const { Job, runs } = createJob(EVERY_MINUTE, {}, () => finished.promise)
+  await addReplica(Job, {}, 'local')
+  await addReplica(Job, {}, 'local')
+
+  await nodes.failNodes(3)
+  await pass(165 * SECOND, SECOND)
+  assert.equal(runs.length, 1)
+  assert.equal(getProblems().filter((line) => /was skipped, .*12:01:00.* is still running/.test(line)).length, 2)
 })
 
 test('a tick still runs if the nodes grant its claim only after the next tick was due', async (t) => {

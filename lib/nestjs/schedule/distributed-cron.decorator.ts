@@ -15,13 +15,14 @@ import { TICK_SUFFIX } from '../jobs'
 import { validateMethod } from '../locked-method'
 import { DEFAULT_NAME, validateInstanceName } from '../tokens'
 import { isLockingEnabled } from '../with-lock.decorator'
+import { OwnTicks } from './own-ticks'
 import { runTick } from './run-tick'
 
 const DECORATOR = '@DistributedCron()'
 
 /**
  * The options of `@DistributedCron`, which include those of `@Cron`, such as `timeZone`. Of those, `waitForCompletion`
- * only skips the ticks that fall into a run: `stop()` of the scheduler's job does not wait for the run.
+ * only skips the ticks that fall into a run, with a warning: `stop()` of the scheduler's job does not wait for the run.
  */
 export type DistributedCronOptions = schedule.CronOptions & JobOptions
 
@@ -119,12 +120,11 @@ export function DistributedCron(
     injectContainer(prototype)
     declare(prototype, job)
 
-    const tick = (object: object) => runTick(job, object)
-    const onTick = waitForCompletion ? skipWhileRunning(tick) : tick
-
+    const ownTicksByObject = new WeakMap<object, OwnTicks>()
     const tickDescriptor = {
       value(this: object) {
-        return onTick(this)
+        const ownTicks = ownTicksByObject.getOrInsertComputed(this, () => new OwnTicks())
+        return runTick({ ...job, waitForCompletion: Boolean(waitForCompletion), ownTicks }, this)
       },
       writable: true,
       configurable: true,
@@ -133,23 +133,4 @@ export function DistributedCron(
     Object.defineProperty(prototype, tickProperty, tickDescriptor)
   }
   return decorate as JobDecorator
-}
-
-/**
- * Takes the place of the scheduler's `waitForCompletion`, with which it would also hold up a shutdown for as long as
- * the job runs, whatever `shutdownTimeout` says.
- */
-function skipWhileRunning(tick: (object: object) => Promise<void>): (object: object) => Promise<void> {
-  const busyObjects = new WeakSet<object>()
-
-  return async (object) => {
-    if (busyObjects.has(object)) return
-
-    busyObjects.add(object)
-    try {
-      await tick(object)
-    } finally {
-      busyObjects.delete(object)
-    }
-  }
 }

@@ -22,9 +22,20 @@ import { callWithLockContext } from '../lock-context'
 import { isShuttingDown } from '../shared-state'
 import { describeHeldLock } from './describe-holder'
 import { findTick, type Tick } from './find-tick'
+import type { OwnTicks } from './own-ticks'
 
 /** How far the clocks of the processes may be apart. */
 const MAX_CLOCK_SKEW_MS = 60_000
+
+/** A job, as one object of this process runs it. */
+interface OwnJob extends Job {
+  /**
+   * We apply this option in place of the scheduler, which would also hold up a shutdown for as long as the job runs,
+   * whatever `shutdownTimeout` says.
+   */
+  readonly waitForCompletion: boolean
+  readonly ownTicks: OwnTicks
+}
 
 type Claim =
   | 'won'
@@ -35,9 +46,11 @@ type Claim =
   | 'impossible'
 
 /** Calls the job's method on `object`, unless this process has to skip the tick. */
-export async function runTick(job: Job, object: object): Promise<void> {
+export async function runTick(job: OwnJob, object: object): Promise<void> {
+  const { ownTicks } = job
+  const mustSkip = () => job.waitForCompletion && ownTicks.isBusy
   const callMethod = (): unknown => Reflect.get(object, job.property).call(object)
-  if (!job.isEnabled()) return void (await callMethod())
+  if (!job.isEnabled()) return mustSkip() ? undefined : ownTicks.track(Date.now(), callMethod)
 
   // If a tick is due while Nest sets the job up, it fires just before the job is in the registry.
   await Promise.resolve()
@@ -47,7 +60,31 @@ export async function runTick(job: Job, object: object): Promise<void> {
   validateJobs(container)
 
   const tick = findCurrentTick(container, job)
-  if (tick !== undefined) await runOnce(container, redlock, job, tick, callMethod)
+  if (tick === undefined) return
+  if (mustSkip()) return warnOfOwnRun(redlock, job, tick)
+
+  await ownTicks.track(tick.dueAt, (onStart) =>
+    runOnce(container, redlock, job, tick, () => {
+      onStart()
+      return callMethod()
+    }),
+  )
+}
+
+/** For a skip that no other process may notice. Does nothing unless an earlier tick of this process is the reason. */
+function warnOfOwnRun(redlock: ProvidedRedlock, { where, waitForCompletion, ownTicks }: OwnJob, { dueAt }: Tick): void {
+  const earlier = ownTicks.findEarlier(dueAt)
+  if (earlier === undefined || !(earlier.hasStarted || waitForCompletion) || !ownTicks.isFirstReport(dueAt)) return
+
+  const tick = `this process's tick of ${new Date(earlier.dueAt).toISOString()}`
+  const limit = waitForCompletion ? 'give the job a maxHold in place of waitForCompletion' : 'give the job a maxHold'
+  const remedy = `If it hangs, restart this process. To prevent that, give its requests a timeout, or ${limit}`
+  const reason = earlier.hasStarted ? `${tick} is still running. ${remedy}` : `${tick} is still waiting for its lock`
+  warnOfSkip(redlock, where, reason)
+}
+
+function warnOfSkip(redlock: ProvidedRedlock, where: string, reason: string): void {
+  warnThrough(redlock, 'SKIPPED', `a tick of ${where} was skipped, because ${reason}`)
 }
 
 /**
@@ -83,13 +120,12 @@ function isRegistryClass(token: unknown): boolean {
 async function runOnce(
   container: ModulesContainer,
   redlock: ProvidedRedlock,
-  job: Job,
+  job: OwnJob,
   tick: Tick,
   callMethod: () => unknown,
 ): Promise<void> {
   const { where, key, maxHold } = job
-  const warnOfSkip = (reason: string) =>
-    warnThrough(redlock, 'SKIPPED', `a tick of ${where} was skipped, because ${reason}`)
+  const warn = (reason: string) => warnOfSkip(redlock, where, reason)
 
   const tracked = trackTick(container, job)
   let hasStarted = false
@@ -109,22 +145,24 @@ async function runOnce(
     switch (await claimTick(redlock, job, tick)) {
       case 'won':
         await tryToRun(ttl, { maxHold })
-        if (!hasStarted) warnOfSkip(`another run still holds its lock ${await describeHeldLock(redlock, key)}`)
+        if (!hasStarted) warn(`another run still holds its lock ${await describeHeldLock(redlock, key)}`)
         break
       case 'lost':
         break
       case 'too late':
-        warnOfSkip('it is too old to tell whether another process has run it')
+        warn('it is too old to tell whether another process has run it')
         break
       case 'impossible':
         // Only the lock can keep a late process from repeating the run. It has to be gone before the next tick.
         await tryToRun(Math.min(ttl, (tick.nextDueAt - tick.dueAt) / 2), { maxHold, holdForTtl: true })
+        // If another process has the lock, it may well be running this very tick.
+        if (!hasStarted) warnOfOwnRun(redlock, job, tick)
     }
   } catch (error) {
     // The scheduler logs every rejection as an error, but a shutdown is not one.
     const isCutOff = !hasStarted && error instanceof RedlockClosedError && isShuttingDown(container)
     if (!isCutOff) throw error
-    warnOfSkip('the application is shutting down')
+    warn('the application is shutting down')
   } finally {
     tracked.onEnd()
   }
