@@ -1,6 +1,7 @@
-// Looks for the lock of a key under the other key prefixes that services use, for an operator who may have left out
-// `--prefix`, or passed a wrong one.
+// For an operator who may have left out `--prefix` or the database, or passed a wrong one: looks for the lock of a key
+// under the other key prefixes that services use, and checks that services lock where the operator is looking.
 
+import { type AdminNode, parseInfoFields, send } from '../admin/connection'
 import type { KeyLocation } from '../admin/keyspace'
 import { isForeign, readKey } from './keys'
 import { formatPrefix, readMemberships } from './membership'
@@ -29,4 +30,30 @@ export async function findHeldElsewhereHint(
   if (holding.length === 0) return undefined
 
   return `Nothing was changed, because the key is only held under the keyPrefix ${formatNames(holding)}. Pass the one that you mean as --prefix.`
+}
+
+/**
+ * For a key that is free. Returns a hint if that proves nothing, because no service is known to lock in this place. The
+ * search for other prefixes cannot settle that: it may be cut short or denied, and it only sees one database.
+ *
+ * An operator who has named the prefix is trusted, unless the database may be the wrong one.
+ */
+export async function findUnusedPlaceHint(
+  { nodes, prefix }: KeyLocation,
+  isPrefixGiven: boolean,
+): Promise<string | undefined> {
+  if ((await readMemberships(nodes, [prefix])).length > 0) return undefined
+  if (isPrefixGiven && !(await Promise.all(nodes.map(usesOtherDatabases))).includes(true)) return undefined
+
+  const place = isPrefixGiven ? 'with this keyPrefix' : 'without a keyPrefix'
+  return (
+    `Cannot tell whether the key is free, because no service is known to lock ${place} in this database. ` +
+    "Pass the keyPrefix of your services as --prefix, or --prefix '' if they have none, and put their database into " +
+    'the URL, as in redis://host:6379/2.'
+  )
+}
+
+async function usesOtherDatabases(node: AdminNode): Promise<boolean> {
+  const [info] = await send(node, ['INFO', 'keyspace']).catch(() => [])
+  return Object.keys(parseInfoFields(info)).some((name) => /^db\d+$/.test(name) && name !== `db${node.db ?? 0}`)
 }

@@ -29,7 +29,7 @@ import {
 } from './keys'
 import { findMistypedKeyHint } from './mistyped-key'
 import { connectNodes } from './nodes'
-import { findHeldElsewhereHint } from './other-prefixes'
+import { findHeldElsewhereHint, findUnusedPlaceHint } from './other-prefixes'
 import { formatDefinitions, formatDuration, print } from './print'
 import { deleteTicket, formatFreeAt, type Outcome, revoke, revokeReader } from './revoke'
 
@@ -65,7 +65,7 @@ export const command: Command<UnlockOptions> = {
   },
   exitCodes: {
     0: 'the lock was force-released, or the key is free and there is no --id',
-    1: 'nothing was changed: not confirmed, not a lock, wrong key, prefix, id or permit, or another holder',
+    1: 'nothing was changed: not confirmed, not a lock, wrong key, prefix, database, id or permit, or another holder',
     2: 'fewer than a majority of the nodes could be changed',
   },
   run,
@@ -132,8 +132,10 @@ async function explainFreeKey(keyspace: Keyspace, target: Target, isPrefixGiven:
   if (hint !== undefined) return { code: 1, text: hint }
   if (looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock') }
 
-  const lines = ['The key is free.', await findOtherPrefixHint(target)]
+  const doubt = await findUnusedPlaceHint(target, isPrefixGiven)
+  const lines = [doubt ?? 'The key is free.', await findOtherPrefixHint(target)]
   const text = lines.filter((line) => line !== undefined).join('\n')
+  if (doubt !== undefined) return { code: 1, text }
 
   // The lock with that id may have ended, but it may just as well be held under another key or prefix.
   return id === undefined ? { code: 0, text } : { code: 1, text: `${ID_NOT_FOUND}\n${text}` }

@@ -99,7 +99,11 @@ test('unlock exits with 1 and names the prefix if the key is only held under ano
     assert.equal(code, 1, stdout)
     assert.match(stdout, /only held under the keyPrefix "shop:"\. Pass .* --prefix/)
   }
-  for (const words of [['lock:a', '--prefix', 'blog:'], ['lock:free'], ['data']]) {
+  for (const words of [
+    ['lock:a', '--prefix', 'blog:'],
+    ['lock:free', '--prefix', ''],
+    ['data', '--prefix', ''],
+  ]) {
     const { code, stdout } = await unlock(...words)
     assert.equal(code, 0, stdout)
   }
@@ -110,6 +114,35 @@ test('unlock exits with 1 and names the prefix if the key is only held under ano
   await waitFor(async () => (await cluster.servers[0].command('EXISTS', ':quorlock:nodes')) === 1)
   await cluster.all('ACL', 'SETUSER', 'default', '-scan')
   assert.equal((await unlock('lock:a', '--prefix', 'blog:')).code, 0)
+})
+
+for (const [obstacle, denied, database, words] of [
+  ['may not scan', '-scan', 0, []],
+  ['may not run INFO', '-info', 0, []],
+  ['looks in another database', '+@all', 2, []],
+  ['looks in another database, with the right prefix', '+@all', 2, ['--prefix', 'shop:']],
+]) {
+  test(`unlock does not call a held key free if it ${obstacle}`, async (t) => {
+    const cluster = await Cluster.start(1)
+    t.after(() => cluster.stop())
+    const redlock = await connectAllNodes(t, [`${cluster.urls[0]}/${database}`], { keyPrefix: 'shop:' })
+    await redlock.acquire('lock:a', TTL)
+    await cluster.all('ACL', 'SETUSER', 'default', denied)
+
+    const { code, stdout } = await quorlock(cluster.urls, 'unlock', 'lock:a', '--yes', ...words)
+    assert.equal(code, 1, stdout)
+    assert.match(stdout, /^Cannot tell whether the key is free, .* --prefix.* database/)
+  })
+}
+
+test('unlock calls a key free without --prefix if services lock there without one', async (t) => {
+  const cluster = await Cluster.start(1)
+  t.after(() => cluster.stop())
+  await (await connectAllNodes(t, cluster.urls)).acquire('lock:a', TTL)
+  await waitFor(async () => (await cluster.servers[0].command('EXISTS', ':quorlock:nodes')) === 1)
+
+  const { code, stdout } = await quorlock(cluster.urls, 'unlock', 'lock:b', '--yes')
+  assert.deepEqual({ code, stdout }, { code: 0, stdout: 'The key is free.\n' })
 })
 
 test('unlock does not call a key free on a Redis Cluster, unless it has been told where the locks are', async (t) => {
