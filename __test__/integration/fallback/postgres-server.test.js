@@ -149,7 +149,7 @@ test("the queries of the troubleshooting page find and end the session of a key'
     const waiting = next.withLock(key, TTL, () => {}, PATIENTLY)
     await waitFor(async () => (await countWaiters(pool)) === 1)
 
-    const { rows } = await pool.query(find.replace('lock:report', key))
+    const { rows } = await pool.query(find.replace('shop:lock:report', key))
     assert.deepEqual(
       rows.map(({ granted }) => granted),
       [true, false],
@@ -161,6 +161,6 @@ test("the queries of the troubleshooting page find and end the session of a key'
   }
 
   const redlock = createRedlock(t, await getUnreachableUrls(), { keyPrefix: 'shop:', fallback: provider })
-  const findWithPrefix = () => pool.query(find.replace('lock:report', 'shop:lock:report'))
+  const findWithPrefix = () => pool.query(find)
   assert.equal((await redlock.withLock('lock:report', TTL, findWithPrefix)).rowCount, 1)
 })
