@@ -8,7 +8,7 @@ const assert = require('node:assert/strict')
 const { describe, test } = require('node:test')
 const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { startServer } = require('../../faults/fault')
-const { AS_OTHER_PROCESS, connectAllNodes, enableRestartGuard, waitForWaiters } = require('../../helpers/quorlock')
+const { AS_OTHER_PROCESS, connectAllNodes, enableRestartGuard } = require('../../helpers/quorlock')
 const { SIDE_BY_SIDE } = require('../../helpers/suite')
 const {
   findSlotOwner,
@@ -98,7 +98,7 @@ describe('routine maintenance', SIDE_BY_SIDE, () => {
     const waiter = redlock.withLock('stock', 5000, ({ degraded }) => degraded)
 
     await server.restart()
-    await waitForWaiters([server])
+    await waitFor(() => redlock.heldLocks()[0]?.waiting === 1, LONG_DEADLINE)
     await lock.release()
     assert.equal(await waiter, false)
   })

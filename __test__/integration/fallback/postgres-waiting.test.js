@@ -263,7 +263,7 @@ for (const [ending, options, end] of [
   test(`a call that was queued before the wait began inherits the place of one that ${ending}, whatever its TTL`, async (t) => {
     const { provider, pool, rival, waitForWaiters } = setUp(t, { maxTtl: 600_000 })
     let connection
-    pool.on('acquire', (client) => (connection = client))
+    pool.once('acquire', (client) => (connection = client))
     const held = await rival.acquire(uniqueKey(), TTL, { shared: true })
     const earlier = [1, 2].map(() => startCall(provider, held.key, options))
     const heir = provider.acquire(held.key, 600_000, PATIENTLY)

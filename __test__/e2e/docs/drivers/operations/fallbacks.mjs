@@ -24,7 +24,7 @@ export default {
     let closed
     await redlock.withLock('lock:order', 5000, async (lock) => {
       closed = app.close()
-      await waitFor(() => redlock.stats().nodes[0].state === 'closed')
+      await waitFor(() => redlock.tryWithLock('lock:other', 5000, () => false).catch(() => true))
       assert.deepEqual([lock.degraded, lock.isHeld, await countSessions()], [true, true, 1])
     })
     await closed
