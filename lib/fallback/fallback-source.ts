@@ -21,11 +21,12 @@ import { withWait } from '../options/retry'
 import type { Settings } from '../options/settings'
 import { TIMING } from '../options/timing'
 import { BaseRedlock, type Redlock } from '../redlock'
-import { getAbortReason } from '../runtime/abort-listeners'
+import { getAbortReason, raceWithSignal } from '../runtime/abort-listeners'
 import { getControl } from '../runtime/control'
 import { PARTS } from '../runtime/symbols'
 import type { CloseOptions, HeldLock, Stats } from '../types'
 import { CircuitBreaker, type FallbackView } from './circuit-breaker'
+import { isKeyDenied } from './mirror'
 import { Mirrors } from './mirrors'
 
 /** How long a call waits for a holder on nodes that may still be refusing, before it checks on them again. */
@@ -270,8 +271,9 @@ export class FallbackSource implements LockSource {
           return lease
         }
 
-        // The lock has ended while its call was waiting for the mirror.
-        await Promise.all([lease.release(), onNodes?.release()])
+        // The lock has ended while its call was waiting for the mirror. The fallback may hang, so nothing is awaited.
+        lease.release()
+        onNodes?.release()
         if (this.#getRemainingMs(deadline) === 0) throw lostBeforeUseError(request.key, lease.attempts)
       }
     } finally {
@@ -294,22 +296,27 @@ export class FallbackSource implements LockSource {
    * nodes cannot vote after all, in which case the call runs as in the outage.
    */
   async #acquireMirror(lease: Lease, request: LockRequest, deadline: number, mirrors: Mirrors): Promise<Lease | null> {
-    let onNodes: Lease | null = null
-    try {
-      onNodes = await mirrors.acquireFor(request, this.#getRemainingMs(deadline))
-    } catch (error) {
-      const hasNoVotes = error instanceof QuorumUnavailableError && !this.#mayBeHeld(request, error)
-      if (!hasNoVotes) {
-        lease.release()
-        throw error
-      }
+    const proceedWithoutVotes = (error: unknown) => {
+      if (error instanceof QuorumUnavailableError && !isKeyDenied(error) && !this.#mayBeHeld(request, error))
+        return null
+      throw error
     }
 
-    // The holder counts on its whole TTL. If the extension fails, the caller finds that the lock has ended.
-    if (!request.renew && lease.remaining < request.ttl * FRESH_SHARE_OF_TTL) {
-      await lease.extend(request.ttl).catch(() => {})
+    let onNodes: Lease | null = null
+    try {
+      onNodes = await mirrors.acquireFor(request, this.#getRemainingMs(deadline)).catch(proceedWithoutVotes)
+
+      // The holder counts on its whole TTL. If the extension fails, the caller finds that the lock has ended.
+      if (!request.renew && lease.remaining < request.ttl * FRESH_SHARE_OF_TTL) {
+        const extension = lease.extend(request.ttl).catch(() => {})
+        await raceWithSignal(extension, request.signal)
+      }
+      return onNodes
+    } catch (error) {
+      lease.release()
+      onNodes?.release()
+      throw error
     }
-    return onNodes
   }
 
   /**

@@ -7,8 +7,10 @@
 //
 // A mirror only keeps others out. Its holder never sees it, and is not disturbed if it is refused or lost.
 
+import { isOutage, QuorumUnavailableError } from '../errors/classes'
 import { isExpiry } from '../errors/lost-reasons'
 import { SUSPICIOUS_TTL_MS } from '../errors/validate'
+import { countVotes } from '../errors/votes'
 import type { Lease, LeaseMirror } from '../lock/lease'
 import { DEFAULT_HOLD_OPTIONS, type LockRequest } from '../options/request'
 import { DEFAULT_RETRY } from '../options/retry'
@@ -21,6 +23,14 @@ const MAX_TTL_MS = 2000
 
 /** For how long a request for a mirror waits for nodes that turn out to be unable to vote. */
 const OUTAGE_WAIT_MS = 250
+
+/** The pause before a mirror asks again for a key that the ACL denies, which only an operator can change. */
+const DENIED_PAUSE_MS = 5000
+
+/** Whether nodes that grant other locks have denied this key. */
+export function isKeyDenied(error: unknown): boolean {
+  return error instanceof QuorumUnavailableError && countVotes(error.votes, 'faulted', 'NOPERM') > 0 && !isOutage(error)
+}
 
 /** What a mirror needs from the `Mirrors` of its partition. */
 export interface MirrorOwner {
@@ -64,6 +74,7 @@ export class Mirror implements LeaseMirror {
   #isHeldForTtl = false
   /** Set while the nodes are being asked. */
   #asking: AbortController | null = null
+  #pausedUntil = -Infinity
 
   constructor(owner: MirrorOwner, original: Lease, request: LockRequest) {
     this.#owner = owner
@@ -76,16 +87,20 @@ export class Mirror implements LeaseMirror {
 
   /** Asks the nodes for the key, unless it is doing so already. It waits for any holder, but not for an outage. */
   async ask(): Promise<void> {
-    if (this.#asking !== null) return
+    const { settings } = this.#owner
+    if (this.#asking !== null || settings.clock.now() < this.#pausedUntil) return
 
     this.#asking = new AbortController()
-    const request = toMirrorRequest(this.#request, Infinity, this.#owner.settings)
-    const lease = await this.#owner
-      .acquire({ ...request, method: 'acquire', needsVerdict: true, signal: this.#asking.signal })
-      .catch(() => null) // the owner has it ask again
-
-    this.#asking = null
-    if (lease !== null) this.adopt(lease)
+    const request = toMirrorRequest(this.#request, Infinity, settings)
+    const { signal } = this.#asking
+    try {
+      this.adopt(await this.#owner.acquire({ ...request, method: 'acquire', needsVerdict: true, signal }))
+    } catch (error) {
+      // The owner has it ask again.
+      if (isKeyDenied(error)) this.#pausedUntil = settings.clock.now() + DENIED_PAUSE_MS
+    } finally {
+      this.#asking = null
+    }
   }
 
   adopt(lease: Lease): void {
@@ -93,7 +108,7 @@ export class Mirror implements LeaseMirror {
 
     this.onNodes = lease
     this.#owner.onChange(this)
-    if (this.#isHeldForTtl) this.#extendForTtl(lease)
+    if (this.#request.holdOptions.holdForTtl) this.#extendForTtl(lease)
 
     lease.whenAborted().then(() => {
       if (this.hasEnded || lease.isDetached) return
@@ -131,15 +146,20 @@ export class Mirror implements LeaseMirror {
     this.onNodes?.detach()
   }
 
-  /** Leaves the rest of the time to the nodes, so that the key outlasts this process, and `close()` need not wait. */
+  /**
+   * Gives the key the rest of the first TTL, so that it outlasts this process. Once the holder is done, the nodes are left
+   * to keep it, and `close()` need not wait.
+   */
   async #extendForTtl(lease: Lease): Promise<void> {
-    const remainingMs = Math.ceil(this.#keepUntil - this.#owner.settings.clock.now())
+    const { settings } = this.#owner
+    const isHolderDone = this.#isHeldForTtl
+    const remainingMs = Math.ceil(this.#keepUntil - settings.clock.now())
 
     try {
-      await lease.extend(Math.max(remainingMs, lease.ttl))
-      lease.detach()
+      await lease.extend(Math.max(remainingMs, getMirrorTtl(this.#request.ttl, settings)))
+      if (isHolderDone) lease.detach()
     } catch {
-      // The key has been lost, and is asked for again.
+      // The key has been released, or has been lost and is asked for again.
     }
   }
 

@@ -41,9 +41,6 @@ interface Setback extends Finding {
 }
 
 export class Attempts implements Borrower {
-  /** Since when the attempts have tried in vain to reach Postgres. Infinite if the latest one has had its reply. */
-  unansweredSince = Infinity
-
   readonly #bid: AttemptsOwner
   readonly #connections: Connections
   readonly #indexBuilds: IndexBuildWatch
@@ -132,11 +129,8 @@ export class Attempts implements Borrower {
 
     this.#isHurried = false
     const sentAt = now()
-    const refusal = await transaction.tryLocks(
-      { ids: this.#plan.orderedIds, shared: bid.locks.shared },
-      (bid.first ?? waiter).ttl,
-    )
-    this.unansweredSince = Infinity
+    const locks = { ids: this.#plan.orderedIds, shared: bid.locks.shared }
+    const refusal = await this.#connections.reachability.watch(transaction.tryLocks(locks, (bid.first ?? waiter).ttl))
     if (refusal === null) return transaction
 
     this.#isRetry = true
@@ -169,11 +163,8 @@ export class Attempts implements Borrower {
       isDelayed = true
       this.#bid.report({ fault, until: Infinity })
     }
-    const onConnecting = () => {
-      this.unansweredSince = Math.min(this.unansweredSince, now())
-    }
     const { promise, cancel } = this.#connections.take(
-      { answerTimeoutMs, isUrgent, onConnecting, onDelay },
+      { answerTimeoutMs, isUrgent, onDelay },
       (client) => new Transaction(this.#connections, client, answerTimeoutMs),
     )
 

@@ -147,11 +147,6 @@ export class Bid implements Contender, AttemptsOwner {
     next.startAttempts?.()
   }
 
-  /** Since when the bid has tried in vain to reach Postgres, or `Infinity`. */
-  get unansweredSince(): number {
-    return this.#attempts?.unansweredSince ?? Infinity
-  }
-
   hurry(): void {
     this.#attempts?.hurry()
   }

@@ -3,6 +3,7 @@
 import type { Pool, PoolClient } from 'pg'
 import { endOfTurn, now, systemClock, timeoutError } from '../runtime/clock'
 import { FullPoolError, isPoolTimeout } from './errors'
+import { Reachability } from './reachability'
 
 /** What an attempt says when it asks for a connection. */
 export interface Need {
@@ -12,8 +13,6 @@ export interface Need {
    * may. The polls in between may not, or no bid would ever stay in a queue of Postgres for long enough.
    */
   isUrgent(): boolean
-  /** Called when the pool is asked and has room, so that any further delay is that of Postgres. */
-  onConnecting?(): void
   /** Called if the attempt has had its `answerTimeout`, but keeps its place because the connections are merely in use. */
   onDelay?(error: Error): void
 }
@@ -56,6 +55,8 @@ const connectionsByPool = new WeakMap<Pool, Connections>()
  * process would never get a busy key.
  */
 export class Connections {
+  readonly reachability = new Reachability()
+
   readonly #pool: Pool
   readonly #queue = new Set<Request>()
   /** How many connections the pool has been asked for, and has not provided yet. */
@@ -66,8 +67,6 @@ export class Connections {
   /** The connections in use on which Postgres has replied. */
   readonly #responsive = new Set<PoolClient>()
   #lastReturnAt = -Infinity
-  /** When Postgres last replied to an attempt. */
-  lastReplyAt = -Infinity
 
   /** Those that wait inside Postgres, in the order in which they began. */
   readonly #waiting = new Set<Borrower>()
@@ -147,7 +146,6 @@ export class Connections {
 
   onReply(client: PoolClient): void {
     this.#responsive.add(client)
-    this.lastReplyAt = now()
   }
 
   /** Returns a connection to the pool, which closes it unless it is reusable. */
@@ -212,11 +210,12 @@ export class Connections {
     const connecting = Number(this.#spareCount > 0)
     this.#askedCount += 1
     this.#connectingCount += connecting
-    if (connecting) request.need.onConnecting?.()
+    if (connecting) this.reachability.onRequest()
 
     const onError = (error: unknown) => {
       this.#askedCount -= 1
       this.#connectingCount -= connecting
+      if (connecting) this.reachability.onFailure()
       if (!request.isSettled) request.fail(isPoolTimeout(error) ? this.#explainDelay(request) : error)
 
       // A pool that has ended fails at once, so a direct call would recurse once for each request in the queue.
@@ -226,6 +225,7 @@ export class Connections {
       this.#askedCount -= 1
       this.#connectingCount -= connecting
       this.#inUseCount += 1
+      if (connecting) this.reachability.onConnect()
       if (request.isSettled) this.release(client, { isReusable: true })
       else request.grant(client)
     }

@@ -24,7 +24,7 @@ import { type LockRequest, parseRequest } from '../options/request'
 import { parseOptions, type Settings } from '../options/settings'
 import { MAX_TTL_MS } from '../options/table'
 import { getAbortReason } from '../runtime/abort-listeners'
-import { endOfTurn, now } from '../runtime/clock'
+import { endOfTurn } from '../runtime/clock'
 import type * as api from '../types'
 import { Bid, type BidContext } from './bid'
 import { Connections } from './connections'
@@ -40,9 +40,6 @@ export interface PostgresSettings extends Settings {
   readonly pool: pg.Pool
   readonly answerTimeoutMs: number
 }
-
-/** Postgres counts as unavailable once a call has tried to reach it for this long, and no other has had a reply. */
-const UNAVAILABLE_AFTER_MS = 500
 
 export class PostgresSource implements LockSource, LeaseIssuer {
   readonly settings: PostgresSettings
@@ -82,9 +79,7 @@ export class PostgresSource implements LockSource, LeaseIssuer {
   }
 
   get isUnavailable(): boolean {
-    const since = now() - UNAVAILABLE_AFTER_MS
-    const isSilent = this.#bidContext.connections.lastReplyAt < since
-    return this.isDraining || (isSilent && this.#waiters.values().some((bid) => bid.unansweredSince < since))
+    return this.isDraining || this.#bidContext.connections.reachability.isUnreachable
   }
 
   async acquire(request: LockRequest): Promise<Lease> {

@@ -218,7 +218,7 @@ export class Transaction {
     reply.catch(() => this.#destroy())
 
     try {
-      await withTimeout(this.#answerTimeoutMs, reply, 'no answer')
+      await this.#connections.reachability.watch(withTimeout(this.#answerTimeoutMs, reply, 'no answer'))
     } catch (error) {
       this.#isSilent = true
       this.onFault()
@@ -229,7 +229,7 @@ export class Transaction {
   /** Releases the locks, and returns the connection to the pool. Destroys it if Postgres does not reply in time. */
   async end(): Promise<void> {
     // Monitoring tools count a ROLLBACK as a failure. COMMIT does not wait for the disk, because nothing was written.
-    await this.#query('COMMIT')
+    await this.#connections.reachability.watch(this.#query('COMMIT'))
     this.#releaseClient({ isReusable: true })
   }
 

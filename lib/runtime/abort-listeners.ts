@@ -56,6 +56,18 @@ export function stopListeningForAbort(subscriber: AbortSubscriber): void {
   signal.removeEventListener('abort', subscriptions.listener)
 }
 
+/** Settles as the promise does, unless the signal aborts first. The promise must not reject after that. */
+export function raceWithSignal<T>(promise: Promise<T>, signal: AbortSignalLike | null): Promise<T> {
+  if (signal === null) return promise
+  if (signal.aborted) return Promise.reject(getAbortReason(signal))
+
+  const subscriber: AbortSubscriber = { signal: null }
+  const aborted = new Promise<never>((_, reject) =>
+    listenForAbort(signal, subscriber, () => reject(getAbortReason(signal))),
+  )
+  return Promise.race([promise, aborted]).finally(() => stopListeningForAbort(subscriber))
+}
+
 /** Returns the very value that the user aborted with, or a standard `AbortError` for polyfills that have no reason. */
 export function getAbortReason(signal: AbortSignalLike): unknown {
   return signal.reason === undefined ? new DOMException('This operation was aborted', 'AbortError') : signal.reason

@@ -6,7 +6,7 @@
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { Child } = require('../../../testbed/child')
-const { waitFor, withTimeout } = require('../../../testbed/wait')
+const { sleep, waitFor, withTimeout } = require('../../../testbed/wait')
 const { lockByHand, startCluster } = require('../../faults/fault')
 const { connectAllNodes, overrideTiming, uniqueKey, waitForWaiters } = require('../../helpers/quorlock')
 const { countWaiters, openProvider, startPostgresProxy, usePostgres } = require('./postgres')
@@ -101,23 +101,80 @@ for (const [fault, breakProxy] of [
   })
 }
 
-test('a key that is kept because of holdForTtl stays on the nodes for its TTL, even if the instance closes', async (t) => {
+/** An instance whose nodes have just returned, and whose calls stay in Postgres for as long as that works. */
+async function beginReturn(t) {
   overrideTiming(t, { returnAfter: 600_000 })
-  const { cluster, instances } = await setUp(t, [pg.url])
+  const { proxy, url } = await startPostgresProxy(t, pg.url)
+  const { cluster, instances } = await setUp(t, [url])
   const [redlock] = instances
-  const key = uniqueKey()
+
   await forEachServer('kill')(cluster)
   await redlock.withLock(uniqueKey(), 20_000, () => {}, PATIENTLY)
   await forEachServer('launch')(cluster)
   await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
+  return { cluster, redlock, proxy }
+}
 
-  const work = (lock) => waitFor(() => redlock.heldLocks().length === 1).then(() => lock.degraded)
-  assert.equal(await redlock.withLock(key, 60_000, work, { ...PATIENTLY, holdForTtl: true }), true)
-  await redlock.close()
+test('a stream of calls that are aborted early still shows that the fallback has frozen', async (t) => {
+  const { redlock, proxy } = await beginReturn(t)
+  proxy.toClient.hold()
 
-  const remaining = await cluster.all('PTTL', key)
-  assert.ok(remaining.filter((ms) => ms > 20_000).length >= 2, `the key expires in ${remaining} ms`)
+  const call = () => redlock.withLock(uniqueKey(), 20_000, isDegraded, { signal: AbortSignal.timeout(400) })
+  await waitFor(async () => (await call().catch(() => true)) === false, { deadline: 15_000 })
+  proxy.reset()
 })
+
+test('a release that a frozen fallback does not answer does not keep its key busy', async (t) => {
+  const { redlock, proxy } = await beginReturn(t)
+  const lock = await redlock.acquire(uniqueKey(), 20_000, PATIENTLY)
+  proxy.toClient.hold()
+  lock.release()
+
+  assert.equal(await withTimeout(15_000, redlock.withLock(lock.key, 20_000, isDegraded, PATIENTLY)), false)
+  proxy.reset()
+})
+
+test('a call whose lock needs an extension from a frozen fallback moves to the nodes', async (t) => {
+  const { cluster, redlock, proxy } = await beginReturn(t)
+  const key = uniqueKey()
+  await lockByHand(cluster.servers, key)
+  const call = redlock.acquire(key, 8000, PATIENTLY)
+  await waitForWaiters(cluster.servers)
+  await sleep(2100)
+
+  proxy.toClient.hold()
+  await cluster.all('DEL', key)
+  assert.equal((await withTimeout(15_000, call)).degraded, false)
+  proxy.reset()
+})
+
+test('a key that the ACL denies is not granted by the fallback once the nodes are back', async (t) => {
+  const { cluster, redlock } = await beginReturn(t)
+  await cluster.all('ACL', 'SETUSER', 'default', 'resetkeys', '~lock:*', '~:quorlock:*')
+
+  await assert.rejects(redlock.withLock('denied', 20_000, assert.fail, { wait: 5000 }), /NOPERM/)
+})
+
+for (const isDone of [true, false]) {
+  const work = isDone ? 'is done' : 'is still going on'
+
+  test(`with holdForTtl, the nodes keep the key for its TTL if the instance closes and the work ${work}`, async (t) => {
+    const { cluster, redlock } = await beginReturn(t)
+    const key = uniqueKey()
+    const finished = Promise.withResolvers()
+    const call = redlock.withLock(key, 60_000, ({ degraded }) => finished.promise.then(() => degraded), {
+      ...PATIENTLY,
+      holdForTtl: true,
+    })
+    const isKept = async () => (await cluster.all('PTTL', key)).filter((ms) => ms > 20_000).length >= 2
+    await waitFor(isKept)
+
+    if (isDone) await Promise.all([finished.resolve(), call])
+    await redlock.close({ timeout: 0 })
+    finished.resolve()
+    assert.deepEqual([await call, await isKept()], [true, true])
+  })
+}
 
 test('a holder that is still asking the nodes for its key does not keep the process alive', async (t) => {
   const cluster = await startCluster(t)

@@ -242,19 +242,24 @@ test('other namespaces reconnect together with a socket that has lost its lock',
   assert.equal(await isHeard(socket), true)
 })
 
-test('with a fallback, two sockets of one device are still heard long after an outage', async (t) => {
+test('two sockets of one device that fallbacks have admitted are still heard long after the outage', async (t) => {
   const redlock = new TestRedlock()
-  const { connect } = await startInstance(t, new FallbackLock(new TestRedlock({ with: redlock }), 'local'))
   await redlock.failNodes(3)
-  const first = connect()
-  await waitFor(() => first.connected)
+
+  // Each instance has a fallback of its own, as with 'local' in separate processes.
+  const sockets = []
+  for (let count = 0; count < 2; count += 1) {
+    const { connect } = await startInstance(t, new FallbackLock(new TestRedlock({ with: redlock }), new TestRedlock()))
+    const socket = connect()
+    sockets.push(socket)
+    await waitFor(() => socket.connected)
+  }
   await redlock.advance(10_000)
 
   await redlock.failNodes(0)
   await redlock.advance(LONG_STAY_MS)
-  const second = (await startInstance(t, redlock)).connect()
-  assert.deepEqual([await isHeard(first), await isHeard(second)], [true, true])
-  first.close()
+  assert.deepEqual(await Promise.all(sockets.map((socket) => isHeard(socket))), [true, true])
+  for (const socket of sockets) socket.close()
 })
 
 /** What the sample is not: a gateway that neither cancels a pending `acquire` nor awaits it. */

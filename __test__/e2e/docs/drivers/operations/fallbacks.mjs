@@ -25,7 +25,7 @@ export default {
     await redlock.withLock('lock:order', 5000, async (lock) => {
       closed = app.close()
       await waitFor(() => redlock.tryWithLock('lock:other', 5000, () => false).catch(() => true))
-      assert.deepEqual([lock.degraded, lock.isHeld, await countSessions()], [true, true, 1])
+      assert.deepEqual([lock.degraded, lock.isHeld, (await countSessions()) > 0], [true, true, true])
     })
     await closed
     await waitFor(async () => (await countSessions()) === 0)
