@@ -8,8 +8,8 @@ const { WaitPlan } = require('../../dist/postgres/waits')
 
 for (const [waitedMs, turnMs] of [
   [10, 100],
-  [1500, 3000],
-  [60_000, 10_000],
+  [1000, 2000],
+  [60_000, 3000],
 ]) {
   test(`after a wait of ${waitedMs} ms for one key, the turn for both lasts for ${turnMs} ms`, () => {
     const plan = new WaitPlan(['book', 'pen'], null)

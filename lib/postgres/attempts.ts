@@ -142,7 +142,7 @@ export class Attempts implements Borrower {
     const willWait = waitMs > 0 && this.#connections.beginWait(this)
     this.#plan.onRefusal(refusal.id, willWait, now())
     bid.place.claim(bid.deadline > now() ? this.#plan.claimedIds : [refusal.id])
-    if (willWait) return this.#wait(transaction, refusal, waitMs, isForReaders)
+    if (willWait) return this.#wait(transaction, waitMs, isForReaders)
 
     await transaction.end()
     return { fault: null, until: sentAt }
@@ -183,7 +183,7 @@ export class Attempts implements Borrower {
    */
   async #isForReaders(transaction: Transaction, { id, isBehindPooler }: Refusal): Promise<boolean> {
     const { locks, first, deadline } = this.#bid
-    const isRestricted = isBehindPooler || first?.retry.retries !== undefined
+    const isRestricted = !first?.isCandidate && (isBehindPooler || first?.retry.retries !== undefined)
     return isRestricted && !locks.shared && deadline > now() && (await transaction.admitsReaders(id))
   }
 
@@ -198,18 +198,13 @@ export class Attempts implements Borrower {
     return isBehindPooler ? 0 : Math.min(deadline, first?.lastRetryAt ?? 0) - now()
   }
 
-  async #wait(
-    transaction: Transaction,
-    { pid }: Refusal,
-    waitMs: number,
-    isForReaders: boolean,
-  ): Promise<Transaction | Setback> {
+  async #wait(transaction: Transaction, waitMs: number, isForReaders: boolean): Promise<Transaction | Setback> {
     const bid = this.#bid
     const wait = this.#plan.getWait(waitMs)
     const endsAt = now() + wait.totalMs
     if (bid.first !== undefined) bid.first.attempts += 1
 
-    const stopWatching = this.#indexBuilds.add({ pid, evict: () => this.evict() })
+    const stopWatching = this.#indexBuilds.add(() => this.evict())
     try {
       const reply = transaction.waitForLocks(wait, bid.locks.shared)
       this.#waiting = transaction

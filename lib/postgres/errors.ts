@@ -15,11 +15,12 @@ type CodedError = Error & { code?: string }
 
 /** The SQLSTATE after a `statement_timeout` or `pg_cancel_backend`. */
 export const QUERY_CANCELED = '57014'
+export const INSUFFICIENT_PRIVILEGE = '42501'
 
 /** The codes for errors that the server has sent, by their SQLSTATE or its class. Any other is an unexpected reply. */
 const VOTE_CODES_BY_SQLSTATE: readonly [prefix: string, code: api.VoteCode][] = [
   [QUERY_CANCELED, 'TIMEOUT'],
-  ['42501', 'NOPERM'], // insufficient privilege
+  [INSUFFICIENT_PRIVILEGE, 'NOPERM'],
   ['53200', 'OOM'], // out of memory, also for the table of locks
   ['53300', 'CONNECT'], // too many connections
   ['57P', 'CONNECT'], // the server is starting or stopping, or has ended the session

@@ -2,24 +2,25 @@
 //
 // Such a build waits until every statement that began before it has ended. If the build is part of a migration that runs
 // under a lock, and other instances are waiting for that lock, each side waits for the other, and Postgres does not see the
-// deadlock. A waiting statement cannot notice the build either. So we ask on another connection whom a build is waiting
-// for, and evict those waiters. Their next statements are younger than the build, and no longer in its way.
+// deadlock. A waiting statement cannot notice the build either. So we ask on another connection since when a build has
+// been waiting, and evict the waiters that are older. Their next statements are no longer in its way.
+//
+// Postgres could also name the session that a build is waiting for, but only one at a time, so each waiter would add a delay.
 
 import { snapshotAsyncContext } from '../runtime/async-context'
-import { systemClock } from '../runtime/clock'
+import { now, systemClock } from '../runtime/clock'
 import type { Connections } from './connections'
 import { Transaction } from './transaction'
 
 /** How long a statement waits before we first ask, and the pause between two questions. */
 const CHECK_INTERVAL_MS = 500
 
-/** The SQLSTATE class "syntax error or access rule violation", as when the role may not read `pg_locks`. */
-const NOT_ALLOWED = /^42/
+/** The pause after a question has failed, as at a connection limit. Each failure is an entry in the server's log. */
+const PAUSE_AFTER_FAILURE_MS = 10_000
 
 /** A statement that is waiting for a lock inside Postgres. */
-export interface WaitingStatement {
-  /** The process id of its session. */
-  readonly pid: number
+interface WaitingStatement {
+  readonly startedAt: number
   evict(): void
 }
 
@@ -33,15 +34,15 @@ export class IndexBuildWatch {
   /** Those that have waited for at least one interval. */
   readonly #longWaits = new Set<WaitingStatement>()
   #isChecking = false
-  #isAllowed = true
 
   constructor(connections: Connections, answerTimeoutMs: number) {
     this.#connections = connections
     this.#answerTimeoutMs = answerTimeoutMs
   }
 
-  /** Returns a function that must be called when the statement has ended. */
-  add(statement: WaitingStatement): () => void {
+  /** Watches a statement that begins now. The returned function must be called when it has ended. */
+  add(evict: () => void): () => void {
+    const statement = { startedAt: now(), evict }
     const onLongWait = () => {
       this.#longWaits.add(statement)
       if (!this.#isChecking) this.#runOutsideRequest(() => this.#check())
@@ -55,30 +56,28 @@ export class IndexBuildWatch {
   }
 
   async #check(): Promise<void> {
-    this.#isChecking = this.#isAllowed && this.#longWaits.size > 0
+    this.#isChecking = this.#longWaits.size > 0
     if (!this.#isChecking) return
 
-    const pids = await this.#findAwaitedSessions()
-    for (const statement of this.#longWaits) {
-      if (pids.includes(statement.pid)) statement.evict()
-    }
-
-    systemClock.after(CHECK_INTERVAL_MS, () => this.#check(), { unref: true })
+    const pauseMs = await this.#evictForBuilds().then(
+      () => CHECK_INTERVAL_MS,
+      () => PAUSE_AFTER_FAILURE_MS,
+    )
+    systemClock.after(pauseMs, () => this.#check(), { unref: true })
   }
 
-  /** Finds none if no connection is spare, or if the question fails. A build then waits for the end of the statement. */
-  async #findAwaitedSessions(): Promise<number[]> {
+  /** Does nothing if no connection is spare. A build then has to wait for the end of the statements. */
+  async #evictForBuilds(): Promise<void> {
     const connections = this.#connections
-    if (!connections.hasSpare) return []
+    if (!connections.hasSpare) return
 
     const need = { answerTimeoutMs: this.#answerTimeoutMs, isUrgent: () => false }
-    try {
-      const taking = connections.take(need, (client) => new Transaction(connections, client, this.#answerTimeoutMs))
-      return (await (await taking.promise)?.findSessionsThatBuildsAwait()) ?? []
-    } catch (error) {
-      // Each further question would cost a connection, and an entry in the server's log.
-      if (NOT_ALLOWED.test(String((error as { code?: string }).code))) this.#isAllowed = false
-      return []
+    const taking = connections.take(need, (client) => new Transaction(connections, client, this.#answerTimeoutMs))
+    const buildWaitMs = await ((await taking.promise) as Transaction).readBuildWaitMs()
+    if (buildWaitMs === null) return
+
+    for (const statement of this.#longWaits) {
+      if (statement.startedAt <= now() - buildWaitMs) statement.evict()
     }
   }
 }

@@ -133,9 +133,13 @@ export function buildWaitSql({ ids, firstMs, laterMs, totalMs }: BlockingWait, s
     SELECT nullif(current_setting('quorlock.refused'), '') AS refused`
 }
 
-/** Finds the sessions whose transaction has to end before an index can be built concurrently, or a like step can go on. */
-export const AWAITED_SESSIONS_SQL =
-  "SELECT unnest(pg_blocking_pids(pid)) AS pid FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted"
+/**
+ * Finds out how many milliseconds ago an index build, or a like step, has last begun to wait for other transactions of this
+ * database to end. The result is null if none is waiting.
+ */
+export const BUILD_WAIT_SQL = `SELECT 1000 * extract(epoch FROM clock_timestamp() - max(waitstart)) AS ms
+  FROM pg_locks JOIN pg_stat_activity USING (pid)
+  WHERE locktype = 'virtualxid' AND NOT granted AND datname = current_database()`
 
 /** Builds the expression that changes a setting until the end of the transaction. */
 function setLocal(name: string, value: string | number): string {

@@ -9,11 +9,11 @@ import { systemClock, withTimeout } from '../runtime/clock'
 import { loadNative } from '../runtime/load-native'
 import type { VoteCode } from '../types'
 import type { Connections } from './connections'
-import { isServerError, QUERY_CANCELED } from './errors'
+import { INSUFFICIENT_PRIVILEGE, isServerError, QUERY_CANCELED } from './errors'
 import {
   type AdvisoryLocks,
-  AWAITED_SESSIONS_SQL,
   type BlockingWait,
+  BUILD_WAIT_SQL,
   buildAdmitsReadersSql,
   buildKeepAliveSql,
   buildTrySql,
@@ -28,8 +28,6 @@ import {
 export interface Refusal {
   /** The first lock that was unavailable. */
   readonly id: string
-  /** The process id of the transaction's session on the server. */
-  readonly pid: number
   /** Whether a pooler such as PgBouncer stands between this process and Postgres. */
   readonly isBehindPooler: boolean
 }
@@ -114,8 +112,7 @@ export class Transaction {
     }
     if (refused === 0) return null
 
-    const pid = Number(row.pid)
-    return { id: locks.ids[refused - 1] as string, pid, isBehindPooler: pid !== this.#client.processID }
+    return { id: locks.ids[refused - 1] as string, isBehindPooler: Number(row.pid) !== this.#client.processID }
   }
 
   /** Whether a lock that has refused a writer has only readers, or none any more. */
@@ -155,10 +152,10 @@ export class Transaction {
   }
 
   /** Asks this one question in place of any locking, and gives the connection back. See index-builds.ts. */
-  async findSessionsThatBuildsAwait(): Promise<number[]> {
-    const { rows } = (await this.#query(AWAITED_SESSIONS_SQL)) as QueryResult<{ pid: number }>
+  async readBuildWaitMs(): Promise<number | null> {
+    const { ms } = getLastRow<{ ms: string | null }>(await this.#query(BUILD_WAIT_SQL))
     this.#releaseClient({ isReusable: true })
-    return rows.map(({ pid }) => Number(pid))
+    return ms === null ? null : Number(ms)
   }
 
   // -- Holding them
@@ -263,7 +260,9 @@ export class Transaction {
     try {
       return await withTimeout(this.#answerTimeoutMs, this.#enqueue(sql), 'no answer')
     } catch (error) {
-      if (isServerError(error)) await withTimeout(this.#answerTimeoutMs, this.#unlock(locks), 'no answer').catch(noop)
+      // Postgres checks the permissions before it runs anything.
+      const mayHoldLocks = isServerError(error) && (error as DatabaseError).code !== INSUFFICIENT_PRIVILEGE
+      if (mayHoldLocks) await withTimeout(this.#answerTimeoutMs, this.#unlock(locks), 'no answer').catch(noop)
       this.#destroy()
       throw error
     }

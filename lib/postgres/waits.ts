@@ -22,8 +22,12 @@ const MAX_LOCK_WAIT_MS = 10_000
 const FIRST_TURN_MS = 100
 const TURN_GROWTH = 4
 
-/** The wait so far shows how slow the holders are, and a turn that is shorter than their work would be wasted. */
+/**
+ * The wait so far shows how slow the holders are, and a turn that is shorter than their work would be wasted. But a turn
+ * keeps free keys from others, so this alone only stretches it to less than half of their default `wait`.
+ */
 const MIN_TURN_PER_WAIT = 2
+const MAX_STRETCHED_TURN_MS = 3000
 
 /** The shortest `lock_timeout`, since 0 means none. */
 const NO_WAIT_MS = 1
@@ -34,6 +38,8 @@ export class WaitPlan {
   /** The lock to wait for outside a turn. Null before the first refusal. */
   #awaitedId: string | null
   #turnMs = FIRST_TURN_MS
+  /** The least length of the next turn, which grows with each one. */
+  #nextTurnMs = FIRST_TURN_MS
   /** For a bid that polls or is evicted. Otherwise, the turn ends with its statement. */
   #turnEndsAt = 0
   #firstRefusalAt: number | undefined
@@ -81,11 +87,11 @@ export class WaitPlan {
     if (this.#step === 'turn') {
       this.#step = 'afterTurn'
       this.#awaitedId = id
-      this.#turnMs = Math.min(MAX_LOCK_WAIT_MS, this.#turnMs * TURN_GROWTH)
+      this.#nextTurnMs = Math.min(MAX_LOCK_WAIT_MS, this.#nextTurnMs * TURN_GROWTH)
     } else if (id !== this.#awaitedId) {
       const waitedMs = Math.ceil(now - this.#firstRefusalAt)
       this.#step = 'turn'
-      this.#turnMs = Math.min(MAX_LOCK_WAIT_MS, Math.max(this.#turnMs, MIN_TURN_PER_WAIT * waitedMs))
+      this.#turnMs = Math.max(this.#nextTurnMs, Math.min(MAX_STRETCHED_TURN_MS, MIN_TURN_PER_WAIT * waitedMs))
       this.#turnEndsAt = now + this.#turnMs
     }
   }

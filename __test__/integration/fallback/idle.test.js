@@ -49,9 +49,9 @@ test('a held Postgres lock does not hold back VACUUM, even if the default isolat
 /** A waiting statement holds a snapshot, which blocks the index build. The provider therefore ends such a statement. */
 const WAITING = "SELECT count(*)::int AS n FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
 
-/** The timeout is shorter than a waiting statement, which lasts for ten seconds. */
+/** The timeouts are shorter than a waiting statement, which lasts for ten seconds. */
 async function buildIndex(t) {
-  const pool = openPool(t, pg.url, { lock_timeout: 8000, max: 1 })
+  const pool = openPool(t, pg.url, { lock_timeout: 8000, statement_timeout: 8000, max: 1 })
   await pool.query('CREATE TABLE IF NOT EXISTS orders AS SELECT 1 AS customer')
   await pool.query('CREATE INDEX CONCURRENTLY ON orders (customer)')
 }
@@ -73,6 +73,17 @@ for (const options of [{}, { shared: true }]) {
   })
 }
 
+test('all waiters that are older than an index build give way to it together', async (t) => {
+  const { provider: holder, pool: admin } = openProvider(t, pg.url)
+  const { provider } = openProvider(t, pg.url, {}, { max: 30 })
+  const lock = await holder.acquire(Array.from({ length: 24 }, uniqueKey), 60_000)
+  const calls = lock.key.map((key) => provider.withLock(key, 60_000, () => {}, { wait: 120_000 }))
+  await waitFor(async () => (await admin.query(WAITING)).rows[0].n === calls.length)
+
+  await buildIndex(t)
+  await Promise.all([lock.release(), ...calls])
+})
+
 test('a standby does not hold up an index build, even if its pool has no connection to spare', async (t) => {
   const { provider: leader } = openProvider(t, pg.url)
   const { provider: standby, pool } = openProvider(t, pg.url, {}, { max: 1 })
@@ -84,17 +95,18 @@ test('a standby does not hold up an index build, even if its pool has no connect
   await Promise.all([lock.release(), election])
 })
 
-test('a role that may not look for index builds does not keep trying, and its calls are served', async (t) => {
+test('a role that may not look for index builds does not try again at once, and its calls are served', async (t) => {
   const { provider: holder, pool: admin } = openProvider(t, pg.url)
-  await admin.query('CREATE ROLE blind LOGIN; REVOKE EXECUTE ON FUNCTION pg_blocking_pids FROM PUBLIC')
+  await admin.query('CREATE ROLE blind LOGIN; REVOKE SELECT ON pg_locks FROM PUBLIC')
   const { provider, pool } = openProvider(t, pg.url.replace(/\/\/\w+@/, '//blind@'))
   const removed = t.mock.fn()
   pool.on('remove', removed)
   const lock = await holder.acquire(uniqueKey(), 60_000)
+  const startedAt = performance.now()
   const waiting = provider.withLock(lock.key, 60_000, () => {}, { wait: 120_000 })
 
   await waitFor(() => removed.mock.callCount() > 0)
   await sleep(1500)
   await Promise.all([lock.release(), waiting])
-  assert.equal(removed.mock.callCount(), 1)
+  assert.ok(removed.mock.callCount() <= 1 + (performance.now() - startedAt) / 10_000)
 })
