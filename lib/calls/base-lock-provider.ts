@@ -159,7 +159,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     ttl: number,
     fn: (lock: LockOf<Fencing>) => T | PromiseLike<T>,
   ): Promise<T | undefined> {
-    return getLockContext().aroundCall(call, fn as LockCallback<T>, (run) =>
+    return getLockContext(this.#context.settings).aroundCall(call, fn as LockCallback<T>, (run) =>
       withLock(this.#context, method, call.key, ttl, run, call.options),
     )
   }
@@ -267,7 +267,7 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
     } = {},
   ): Promise<void> {
     const call = { redlock: this, key, options, where: 'runAsLeader()' }
-    return getLockContext().aroundCall(call, fn as LockCallback<unknown>, (run) =>
+    return getLockContext(this.#context.settings).aroundCall(call, fn as LockCallback<unknown>, (run) =>
       this.#campaigns.run(key, ttl, run, options),
     )
   }
@@ -325,7 +325,8 @@ export abstract class BaseLockProvider<out Fencing extends boolean = boolean>
         this.#withLock('withLock', { ...caller, key, options }, ttl, serve) as Promise<T>,
 
       // Each caller waits in its own async context, but `fn` runs in that of `batch()`, and needs the lock added there.
-      runInLockContext: (lock, run) => getLockContext().run(lock, run, { ...caller, key: lock.key, options }),
+      runInLockContext: (lock, run) =>
+        getLockContext(this.#context.settings).run(lock, run, { ...caller, key: lock.key, options }),
     }
 
     return createBatch(this.#context.settings, host, { key, ttl, fn: fn as BatchCallback<Lock, Item, Result>, options })

@@ -2,6 +2,7 @@
 // Other processes have no `currentLock()`, and so do not pay for a context in each call.
 
 import type { LockCallback } from '../lock/source'
+import type { Settings } from '../options/settings'
 import { INTERFACE_VERSION } from '../runtime/control'
 import type { Lock, LockKey, WithLockOptions } from '../types'
 
@@ -37,8 +38,9 @@ const HOOK = Symbol.for(`quorlock.lockContext.${INTERFACE_VERSION}`)
 if (!(HOOK in globalThis)) Object.defineProperty(globalThis, HOOK, { value: { context: NO_LOCK_CONTEXT } })
 const hook: { context: LockContext } = Reflect.get(globalThis, HOOK)
 
-export function getLockContext(): LockContext {
-  return hook.context
+/** The locks of quorlock-redlock have no context, because they would hide the lock that the application has taken. */
+export function getLockContext({ isDropIn }: Pick<Settings, 'isDropIn'>): LockContext {
+  return isDropIn ? NO_LOCK_CONTEXT : hook.context
 }
 
 export function setLockContext(context: LockContext): void {

@@ -102,8 +102,8 @@ export class LockContendedError extends LockError {
    * True if the caller itself held the lock, which is a mistake in your code. Either a `DistributedLock` already holds
    * or is acquiring the lock, or, in NestJS, it is held by a locked method or callback around the call.
    *
-   * A plain `Redlock` does not set it for a nested call, which fails like any other contended call, although its
-   * message says that a call of this process holds the lock.
+   * In a process that has not loaded `quorlock/nestjs`, it is not set for a nested call. That fails like any other
+   * contended call, although its message says that a call of this process holds the lock.
    */
   declare readonly reentrant?: boolean
   /**

@@ -87,7 +87,7 @@ export class FallbackLock<out Fencing extends boolean = boolean> extends BaseRed
     options?: Parameters<Redlock['runAsLeader']>[3],
   ): Promise<void> {
     const call = { redlock: this, key, options, where: 'runAsLeader()' }
-    return getLockContext().aroundCall(call, fn as LockCallback<unknown>, (run) =>
+    return getLockContext(this[PARTS]().settings).aroundCall(call, fn as LockCallback<unknown>, (run) =>
       this.#primary.runAsLeader(key, ttl, run, options),
     )
   }

@@ -1,5 +1,4 @@
-// The two ways to inject a Redlock: by the class RedlockService, or by its name with @InjectRedlock(). RedlockService
-// differs from a plain Redlock in that its calls have an async context (lock-context.ts).
+// The two ways to inject a Redlock: by the class RedlockService, or by its name with @InjectRedlock().
 
 import { Inject } from '@nestjs/common'
 import { Redlock } from '../redlock'

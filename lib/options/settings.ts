@@ -57,6 +57,8 @@ export interface Settings {
   readonly hasOwnMaxHold: boolean
   /** The options that each call of the instance takes. */
   readonly optionNames: OptionNames
+  /** Whether the instance serves quorlock-redlock, so that its user knows nothing of it. */
+  readonly isDropIn: boolean
 }
 
 /** What an instance needs from the `FakeCluster` of a `TestRedlock`, which is also its clock. */
@@ -76,8 +78,8 @@ type InstanceValues = OptionContext & { clientName: string | undefined; retryCou
   [Name in Exclude<OptionName<'Redlock'>, 'nodes' | 'clientName' | 'retryCount'>]: OptionValue<Name>
 }
 
-/** With this option, quorlock-redlock says that it has taken `keyPrefix` from a client that is not among the nodes. */
-const IS_CLIENT_PREFIX = Symbol.for('quorlock.isClientPrefix')
+/** The private option of quorlock-redlock, which takes `keyPrefix` from a client that is not among the nodes. */
+const IS_DROP_IN = Symbol.for('quorlock.isDropIn')
 
 /** Validates the options of the constructor, and applies their defaults. */
 export function parseOptions(input: unknown): Settings {
@@ -93,8 +95,10 @@ export function parseOptions(input: unknown): Settings {
 
   const values = applyDefaults(options, nodeConfigs.length)
   const { keyPrefix, sharded, maxTtl, defaultTtl, clientName } = values
+  const isDropIn = Reflect.get(options, IS_DROP_IN) === true
   // Locks in memory have no other process to disagree with.
-  if (fakeCluster === null && nodeConfigs[0]?.memory === undefined) checkPrefixSpelling(keyPrefix, options)
+  const isInMemory = fakeCluster !== null || nodeConfigs[0]?.memory !== undefined
+  if (!isInMemory && !isDropIn) checkPrefixSpelling(keyPrefix, options)
   if (sharded) validateSharded(nodeConfigs, keyPrefix)
   const retry = resolveRetry(options as RetryOptions, DEFAULT_RETRY) ?? DEFAULT_RETRY
 
@@ -132,6 +136,7 @@ export function parseOptions(input: unknown): Settings {
     hasOwnDefaultTtl: options.defaultTtl !== undefined,
     hasOwnMaxHold: options.maxHold !== undefined,
     optionNames: REDLOCK_OPTION_NAMES,
+    isDropIn,
   })
 }
 
@@ -141,7 +146,6 @@ export function parseOptions(input: unknown): Settings {
  */
 function checkPrefixSpelling(keyPrefix: string, options: UnknownObject): void {
   assertNotUndefined(options, 'keyPrefix', '')
-  if (Reflect.get(options, IS_CLIENT_PREFIX) === true) return
 
   const clientPrefix = findClientPrefix(options.nodes) ?? ''
   assertNoEnvFileResidue('keyPrefix', keyPrefix, keyPrefix.startsWith(clientPrefix) ? clientPrefix.length : 0)

@@ -7,8 +7,11 @@ import type { CompatibleRedisClient } from './types'
 
 const ONE_DAY_MS = 86_400_000
 
-/** Has quorlock accept a prefix that looks mistyped, because redlock has locked under exactly that text. */
-const IS_CLIENT_PREFIX = Symbol.for('quorlock.isClientPrefix')
+/**
+ * Has quorlock accept a prefix that looks mistyped, because redlock has locked under exactly that text. It also keeps
+ * these locks from `currentLock()`, where they would hide the application's own.
+ */
+const IS_DROP_IN = Symbol.for('quorlock.isDropIn')
 
 const NO_HASH_TAG =
   'quorlock needs all locks of a Redis Cluster on one server. Give Redlock a client of its own, with the option ' +
@@ -84,7 +87,6 @@ function openOnServers(clients: Clients, keyPrefix: string, databases: (number |
   return getSharedBackend(clients, String(databases), {
     nodes: clients.map((client, index) => toNode(client, databases[index])),
     keyPrefix,
-    ...{ [IS_CLIENT_PREFIX]: true },
     // A lock that nobody releases outlives its duration by this fraction, which matters for locks that last for hours.
     driftFactor: 0.001,
     // With a `maxTtl` of one day, the default would keep a restarted server from voting for that long.
@@ -110,7 +112,7 @@ function getSharedBackend(clients: Clients, store: string, options: RedlockOptio
   if (recent !== undefined && recent.store === store && areSame(recent.clients, clients)) return recent
 
   // redlock extends a lock for as long as its routine takes, and has no setting that would answer a warning about that.
-  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, maxHold: Infinity, ...options })
+  const quorlock = new Quorlock({ maxTtl: ONE_DAY_MS, maxHold: Infinity, ...options, ...{ [IS_DROP_IN]: true } })
   // With redlock, letting a lock expire is ordinary use, and any other loss is an error. A listener prevents the warning.
   quorlock.on('lost', () => {})
 
