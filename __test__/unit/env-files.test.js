@@ -28,7 +28,7 @@ for (const [prefix, cause] of [
   ['{prod }:', 'space'],
   ['shop: # production', 'comment'],
   ['undefined:', 'unset'],
-  ['shop_undefined_', 'unset'],
+  ['undefinedlocks:', 'unset'],
 ]) {
   test(`the prefix or namespace ${JSON.stringify(prefix)} is refused with its cause`, () => {
     const refusal = (name) => ({ code: 'ERR_INVALID_ARG_VALUE', message: new RegExp(`^${name} must [^;]*${cause}`) })
@@ -68,6 +68,7 @@ test("an unusual prefix is kept if it is well-formed, a client's own, or for loc
     { nodes, keyPrefix: "bob's shop:" },
     { nodes, keyPrefix: 'l’été:' },
     { nodes, keyPrefix: 'My App:' },
+    { nodes: { host: '127.0.0.1', port: 1, keyPrefix: 'My' }, keyPrefix: 'My App:' },
     { nodes: { host: '127.0.0.1', port: 1, keyPrefix: 'shop ' }, keyPrefix: 'shop ' },
     { nodes: 'memory', keyPrefix: 'shop ' },
   ]) {

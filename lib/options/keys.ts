@@ -24,7 +24,6 @@ const MAX_BYTES_PER_UNIT = 3
 const QUOTE = /["`“”]|(?<![\p{L}\p{M}\p{N}])['‘’]|['‘’](?![\p{L}\p{N}])/u
 
 const UNSET_VARIABLE = 'which comes from a variable that is unset, or is read before its .env file has been loaded'
-const NO_PREFIX_HINT = "If it is meant to be empty then, write ?? '' after it"
 
 /** What one reader of an env file leaves in a value and another removes, or has not loaded at all. The first match names the cause. */
 const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])[] = [
@@ -34,8 +33,8 @@ const ENV_FILE_RESIDUES: readonly (readonly [pattern: RegExp, expected: string])
   [/^\s|\s$/, 'not begin or end with a space'],
   [QUOTE, 'not contain a quote, which docker run --env-file does not remove'],
   [/\s#/, 'not contain " #", which begins a comment in an env file'],
-  [/\s[:{}]|[:{}]\s/, 'not have a space beside a colon or a brace, which an env file can leave around a value'],
-  [/(?<![\p{L}\p{N}])undefined(?![\p{L}\p{N}])/u, `not contain "undefined", ${UNSET_VARIABLE}. ${NO_PREFIX_HINT}`],
+  [/\s[:{}]|(?<=[:{}])\s/, 'not have a space beside a colon or a brace, which an env file can leave around a value'],
+  [/undefined/, `not contain "undefined", ${UNSET_VARIABLE}`],
 ]
 
 const expectKey = () => `be a string of 1 to ${loadNative().MAX_KEY_BYTES} UTF-8 bytes`
@@ -96,8 +95,12 @@ export function assertNotUndefined(options: object, name: 'keyPrefix' | 'namespa
   if (!(name in options) || Reflect.get(options, name) !== undefined) return
 
   const error = invalidArgType(name, `not be undefined, ${UNSET_VARIABLE}`, undefined)
-  error.message += `. If no ${name} of your own is meant then, write ?? '${defaultValue}' after it`
+  error.message += `. ${formatDefaultHint(name, defaultValue)}`
   throw error
+}
+
+function formatDefaultHint(name: string, defaultValue: string): string {
+  return `If no ${name} is meant then, write ?? '${defaultValue}' after the variable`
 }
 
 export function hasEnvFileResidue(prefix: string): boolean {
@@ -111,12 +114,14 @@ export function hasEnvFileResidue(prefix: string): boolean {
  * @param trustedLength how many characters at the start are not checked
  */
 export function assertNoEnvFileResidue(name: string, prefix: string, trustedLength = 0): void {
-  const checked = prefix.slice(trustedLength)
-  const [, expected] = ENV_FILE_RESIDUES.find(([pattern]) => pattern.test(checked)) ?? []
+  const isFound = (pattern: RegExp) =>
+    prefix.matchAll(new RegExp(pattern, `${pattern.flags}g`)).some(({ index }) => index >= trustedLength)
+  const [, expected] = ENV_FILE_RESIDUES.find(([pattern]) => isFound(pattern)) ?? []
   if (expected === undefined) return
 
   // What follows a line break or begins a comment is other text of the env file, which may be a password.
   const error = invalidArgValue(name, expected, prefix.replace(/([\r\n]+|\s#)[^\r\n].*/s, '$1…'))
+  if (name === 'keyPrefix' && expected.endsWith(UNSET_VARIABLE)) error.message += `. ${formatDefaultHint(name, '')}`
   error.message +=
     '. Correct it where it is set. That renames the locks, so first stop any process that uses this value'
   throw error
