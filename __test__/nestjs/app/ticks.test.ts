@@ -419,10 +419,7 @@ test('with waitForCompletion, a replica leaves out the ticks that are due during
   assert.deepEqual(runs, ['12:00:31', '12:00:34'])
   assert.equal(getProblems().length, 2)
   for (const line of getProblems()) {
-    assert.match(
-      line,
-      /Job\.run.* was skipped, .*12:00:31.* is still running\. .*restart .* in place of waitForCompletion/,
-    )
+    assert.match(line, /Job\.run.* was skipped, .*12:00:31.* is still running\. .*restart .* without waitForCompletion/)
   }
 })
 

@@ -1,9 +1,13 @@
 // What this process knows of its own ticks of a job, without asking the nodes.
 
+import type { Lock } from '../../types'
+
 interface OwnTick {
   readonly dueAt: number
   /** False while the tick is still asking for the job's lock. */
   hasStarted: boolean
+  /** Undefined before the start, and if a test's mock passes no lock. */
+  lock?: Lock | undefined
 }
 
 /**
@@ -19,19 +23,19 @@ export class OwnTicks {
   }
 
   /** @param run must call `onStart` when the job's method begins */
-  async track(dueAt: number, run: (onStart: () => void) => unknown): Promise<void> {
-    const tick = { dueAt, hasStarted: false }
+  async track(dueAt: number, run: (onStart: (lock: Lock | undefined) => void) => unknown): Promise<void> {
+    const tick: OwnTick = { dueAt, hasStarted: false }
     this.#ticks.add(tick)
     try {
-      await run(() => (tick.hasStarted = true))
+      await run((lock) => Object.assign(tick, { hasStarted: true, lock }))
     } finally {
       this.#ticks.delete(tick)
     }
   }
 
-  /** The oldest tick under way that was due before this time. */
-  findEarlier(dueAt: number): OwnTick | undefined {
-    return this.#ticks.values().find((tick) => tick.dueAt < dueAt)
+  /** The ticks under way that were due before this time, oldest first. */
+  listEarlier(dueAt: number): OwnTick[] {
+    return [...this.#ticks].filter((tick) => tick.dueAt < dueAt)
   }
 
   /** Returns true only once for each tick, so that its skip is reported once. */

@@ -13,7 +13,7 @@ import { MAX_TTL_MS } from '../../options/table'
 import { getControl } from '../../runtime/control'
 import { warnThrough } from '../../runtime/warnings'
 import { TICK_INFIX } from '../../storage/key-layout'
-import type { WithLockOptions } from '../../types'
+import type { Lock, WithLockOptions } from '../../types'
 import type { Job } from '../declarations'
 import { listProviders, type ProvidedRedlock, resolveRedlock, resolveTtl } from '../discovery'
 import { findProviders } from '../find-providers'
@@ -64,23 +64,27 @@ export async function runTick(job: OwnJob, object: object): Promise<void> {
   if (mustSkip()) return warnOfOwnRun(redlock, job, tick)
 
   await ownTicks.track(tick.dueAt, (onStart) =>
-    runOnce(container, redlock, job, tick, () => {
-      onStart()
+    runOnce(container, redlock, job, tick, (lock) => {
+      onStart(lock)
       return callMethod()
     }),
   )
 }
 
 /** For a skip that no other process may notice. Does nothing unless an earlier tick of this process is the reason. */
-function warnOfOwnRun(redlock: ProvidedRedlock, { where, waitForCompletion, ownTicks }: OwnJob, { dueAt }: Tick): void {
-  const earlier = ownTicks.findEarlier(dueAt)
-  if (earlier === undefined || !(earlier.hasStarted || waitForCompletion) || !ownTicks.isFirstReport(dueAt)) return
+function warnOfOwnRun(redlock: ProvidedRedlock, job: OwnJob, { dueAt }: Tick): void {
+  const { where, waitForCompletion, ownTicks } = job
+  const earlier = ownTicks.listEarlier(dueAt).find(({ lock }) => waitForCompletion || lock?.isHeld)
+  if (earlier === undefined || !ownTicks.isFirstReport(dueAt)) return
 
-  const tick = `this process's tick of ${new Date(earlier.dueAt).toISOString()}`
-  const limit = waitForCompletion ? 'give the job a maxHold in place of waitForCompletion' : 'give the job a maxHold'
-  const remedy = `If it hangs, restart this process. To prevent that, give its requests a timeout, or ${limit}`
-  const reason = earlier.hasStarted ? `${tick} is still running. ${remedy}` : `${tick} is still waiting for its lock`
-  warnOfSkip(redlock, where, reason)
+  const state = earlier.hasStarted ? `running. ${formatRemedy(job)}` : 'waiting for its lock'
+  warnOfSkip(redlock, where, `this process's tick of ${new Date(earlier.dueAt).toISOString()} is still ${state}`)
+}
+
+function formatRemedy({ waitForCompletion, maxHold }: OwnJob): string {
+  const remedy = "If it hangs, restart this process. To prevent that, give the job's requests a timeout"
+  if (waitForCompletion) return `${remedy}, or use a maxHold without waitForCompletion`
+  return maxHold === Infinity ? `${remedy}, or the job a maxHold` : remedy
 }
 
 function warnOfSkip(redlock: ProvidedRedlock, where: string, reason: string): void {
@@ -122,17 +126,17 @@ async function runOnce(
   redlock: ProvidedRedlock,
   job: OwnJob,
   tick: Tick,
-  callMethod: () => unknown,
+  callMethod: (lock: Lock) => unknown,
 ): Promise<void> {
   const { where, key, maxHold } = job
   const warn = (reason: string) => warnOfSkip(redlock, where, reason)
 
   const tracked = trackTick(container, job)
   let hasStarted = false
-  const run = async (): Promise<unknown> => {
+  const run = async (lock: Lock): Promise<unknown> => {
     hasStarted = true
     tracked.onStart()
-    return rejectLazyResult(await callMethod(), `the result of ${where}`)
+    return rejectLazyResult(await callMethod(lock), `the result of ${where}`)
   }
   const tryToRun = (ttl: number, options: WithLockOptions) =>
     callWithLockContext({ redlock, key, options, where }, run, (callback) =>
