@@ -43,17 +43,24 @@ export async function findUnusedPlaceHint(
   isPrefixGiven: boolean,
 ): Promise<string | undefined> {
   if ((await readMemberships(nodes, [prefix])).length > 0) return undefined
-  if (isPrefixGiven && !(await Promise.all(nodes.map(usesOtherDatabases))).includes(true)) return undefined
 
-  const place = isPrefixGiven ? 'with this keyPrefix' : 'without a keyPrefix'
-  return (
-    `Cannot tell whether the key is free, because no service is known to lock ${place} in this database. ` +
-    "Pass the keyPrefix of your services as --prefix, or --prefix '' if they have none, and put their database into " +
-    'the URL, as in redis://host:6379/2.'
-  )
+  const problem = (place: string) =>
+    `Cannot tell whether the key is free, because no service ${place} has used this database lately.`
+  if (!isPrefixGiven) {
+    const databaseHint = 'Put their database into the URL, as in redis://host:6379/2.'
+    return `${problem('without a keyPrefix')} Pass the keyPrefix of your services as --prefix, or '' if they have none. ${databaseHint}`
+  }
+
+  const doubts = await Promise.all(nodes.map(mayBeWrongDatabase))
+  const advice =
+    'If --prefix is right and your services use database 0, it is free. Otherwise, correct that or the URL.'
+  return doubts.includes(true) ? `${problem('with this keyPrefix')} ${advice}` : undefined
 }
 
-async function usesOtherDatabases(node: AdminNode): Promise<boolean> {
+/** Whether the operator may have left the database out, since it is the default and the server may have keys in another. */
+async function mayBeWrongDatabase(node: AdminNode): Promise<boolean> {
+  if ((node.db ?? 0) !== 0) return false
+
   const [info] = await send(node, ['INFO', 'keyspace']).catch(() => [])
-  return Object.keys(parseInfoFields(info)).some((name) => /^db\d+$/.test(name) && name !== `db${node.db ?? 0}`)
+  return typeof info !== 'string' || Object.keys(parseInfoFields(info)).some((name) => /^db[1-9]/.test(name))
 }

@@ -121,6 +121,7 @@ for (const [obstacle, denied, database, words] of [
   ['may not run INFO', '-info', 0, []],
   ['looks in another database', '+@all', 2, []],
   ['looks in another database, with the right prefix', '+@all', 2, ['--prefix', 'shop:']],
+  ['may not list the databases', '-info', 2, ['--prefix', 'shop:']],
 ]) {
   test(`unlock does not call a held key free if it ${obstacle}`, async (t) => {
     const cluster = await Cluster.start(1)
@@ -143,6 +144,16 @@ test('unlock calls a key free without --prefix if services lock there without on
 
   const { code, stdout } = await quorlock(cluster.urls, 'unlock', 'lock:b', '--yes')
   assert.deepEqual({ code, stdout }, { code: 0, stdout: 'The key is free.\n' })
+})
+
+test('unlock trusts an operator who names both the prefix and the database, even if no service is running', async (t) => {
+  const cluster = await Cluster.start(1)
+  t.after(() => cluster.stop())
+  await cluster.all('SET', 'cached', 'data')
+  await cluster.all('MOVE', 'cached', 1)
+
+  const unlock = (url) => quorlock([url], 'unlock', 'lock:a', '--yes', '--prefix', 'shop:')
+  assert.deepEqual([(await unlock(cluster.urls[0])).code, (await unlock(`${cluster.urls[0]}/2`)).code], [1, 0])
 })
 
 test('unlock does not call a key free on a Redis Cluster, unless it has been told where the locks are', async (t) => {
