@@ -25,6 +25,8 @@ type HashField = [name: string, value: string]
 export interface MembershipNode extends AdminNode {
   /** Whether a newer version has set its version barrier on this node. `readMemberships` fills this in. */
   hasVersionBarrier?: boolean
+  /** Whether the search for all prefixes was neither denied nor cut short. `readMemberships` fills this in too. */
+  isSearchComplete?: boolean
 }
 
 /** Quotes the key prefix that the processes were given, which is the same for all partitions of a sharded cluster. */
@@ -87,7 +89,7 @@ function parseMemberships(
 }
 
 /** Scans the node for the key prefixes that have memberships. */
-async function findPrefixes(node: AdminNode): Promise<string[]> {
+async function findPrefixes(node: MembershipNode): Promise<string[]> {
   const keys: string[] = []
   const deadline = performance.now() + SCAN_TIMEOUT_MS
   let cursor = '0'
@@ -102,5 +104,6 @@ async function findPrefixes(node: AdminNode): Promise<string[]> {
     keys.push(...page)
   } while (cursor !== '0' && performance.now() < deadline)
 
+  node.isSearchComplete = cursor === '0'
   return keys.map((key) => key.slice(0, -loadNative().MEMBERSHIP_SUFFIX.length))
 }

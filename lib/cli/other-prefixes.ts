@@ -2,9 +2,10 @@
 // under the other key prefixes that services use, and checks that services lock where the operator is looking.
 
 import { type AdminNode, parseInfoFields, send } from '../admin/connection'
-import type { KeyLocation } from '../admin/keyspace'
+import { type KeyLocation, type Keyspace, locateKey } from '../admin/keyspace'
 import { isForeign, readKey } from './keys'
-import { formatPrefix, readMemberships } from './membership'
+import { formatPrefix, type MembershipNode, readMemberships } from './membership'
+import { findMistypedKeyHint } from './mistyped-key'
 import { formatNames } from './print'
 
 /**
@@ -32,29 +33,40 @@ export async function findHeldElsewhereHint(
   return `Nothing was changed, because the key is only held under the keyPrefix ${formatNames(holding)}. Pass the one that you mean as --prefix.`
 }
 
-/**
- * For a key that is free. Returns a hint if that proves nothing, because no service is known to lock in this place. The
- * search for other prefixes cannot settle that: it may be cut short or denied, and it only sees one database.
- *
- * An operator who has named the prefix is trusted, unless the database may be the wrong one.
- */
+/** For a key that was not found. Returns a hint unless there is proof that we have looked where the services lock. */
 export async function findUnusedPlaceHint(
-  { nodes, prefix }: KeyLocation,
+  keyspace: Keyspace,
+  name: string,
   isPrefixGiven: boolean,
 ): Promise<string | undefined> {
+  const { nodes, prefix } = locateKey(keyspace, name)
   if ((await readMemberships(nodes, [prefix])).length > 0) return undefined
 
-  const problem = (place: string) =>
-    `Cannot tell whether the key is free, because no service ${place} has used this database lately.`
-  if (!isPrefixGiven) {
-    const databaseHint = 'Put their database into the URL, as in redis://host:6379/2.'
-    return `${problem('without a keyPrefix')} Pass the keyPrefix of your services as --prefix, or '' if they have none. ${databaseHint}`
-  }
+  const isDatabaseRight = !(await Promise.all(nodes.map(mayBeWrongDatabase))).includes(true)
+  if (isDatabaseRight && (isPrefixGiven || (await isFreeUnderAllPrefixes(keyspace, nodes, name)))) return undefined
 
-  const doubts = await Promise.all(nodes.map(mayBeWrongDatabase))
-  const advice =
-    'If --prefix is right and your services use database 0, it is free. Otherwise, correct that or the URL.'
-  return doubts.includes(true) ? `${problem('with this keyPrefix')} ${advice}` : undefined
+  const place = isPrefixGiven ? 'with this keyPrefix' : 'without a keyPrefix'
+  const advice = isPrefixGiven
+    ? 'If --prefix is right and your services use database 0, it is free. Otherwise, correct that or the URL.'
+    : "Pass the keyPrefix of your services as --prefix, or '' if they have none. Put their database into the URL, as in " +
+      'redis://host:6379/2.'
+  return `Cannot tell whether the key is free, because no service ${place} has used this database lately. ${advice}`
+}
+
+/**
+ * Whether services use this database, all of their prefixes are known, and no slip in the key hides a lock under one of
+ * them. {@link findHeldElsewhereHint} has looked for the key as it was typed.
+ */
+async function isFreeUnderAllPrefixes(keyspace: Keyspace, nodes: MembershipNode[], name: string): Promise<boolean> {
+  if (keyspace.sharded) return false
+
+  const prefixes = new Set((await readMemberships(nodes)).map(({ prefix }) => prefix))
+  if (prefixes.size === 0 || !nodes.every(({ isSearchComplete }) => isSearchComplete)) return false
+
+  const places = [{ nodes, prefixes: [...prefixes] }]
+  const findSlip = (keyPrefix: string) => findMistypedKeyHint({ keyPrefix, sharded: false, places }, name)
+  const hints = await Promise.all([...prefixes].map(findSlip))
+  return hints.every((hint) => hint === undefined)
 }
 
 /** Whether the operator may have left the database out, since it is the default and the server may have keys in another. */

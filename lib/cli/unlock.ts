@@ -132,7 +132,7 @@ async function explainFreeKey(keyspace: Keyspace, target: Target, isPrefixGiven:
   if (hint !== undefined) return { code: 1, text: hint }
   if (looksLikePattern(name)) return { code: 1, text: formatPatternHint('unlock') }
 
-  const doubt = await findUnusedPlaceHint(target, isPrefixGiven)
+  const doubt = await findUnusedPlaceHint(keyspace, name, isPrefixGiven)
   const lines = [doubt ?? 'The key is free.', await findOtherPrefixHint(target)]
   const text = lines.filter((line) => line !== undefined).join('\n')
   if (doubt !== undefined) return { code: 1, text }

@@ -219,7 +219,7 @@ describe('quorlock list, inspect, unlock', () => {
     const redlock = await connectAllNodes(t, urls, { keyPrefix: 'shop:' })
     await redlock.acquire(key, 30_000)
     const hint = 'The keyPrefix "shop:" is also in use. To see its locks, pass --prefix.'
-    assert.ok((await quorlock(urls, 'unlock', `${key}:free`, '--yes')).stdout.endsWith(`\n${hint}\n`))
+    assert.equal((await quorlock(urls, 'unlock', `${key}:free`, '--yes')).stdout, `The key is free.\n${hint}\n`)
     assert.ok((await quorlock(urls, 'inspect', key)).stdout.startsWith(`FREE\n${hint}\n`))
     assert.match((await quorlock(urls, 'inspect', key, '--prefix', 'shop:')).stdout, /^HELD by /)
   })

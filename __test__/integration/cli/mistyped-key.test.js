@@ -99,11 +99,7 @@ test('unlock exits with 1 and names the prefix if the key is only held under ano
     assert.equal(code, 1, stdout)
     assert.match(stdout, /only held under the keyPrefix "shop:"\. Pass .* --prefix/)
   }
-  for (const words of [
-    ['lock:a', '--prefix', 'blog:'],
-    ['lock:free', '--prefix', ''],
-    ['data', '--prefix', ''],
-  ]) {
+  for (const words of [['lock:a', '--prefix', 'blog:'], ['lock:free'], ['data']]) {
     const { code, stdout } = await unlock(...words)
     assert.equal(code, 0, stdout)
   }
@@ -116,8 +112,9 @@ test('unlock exits with 1 and names the prefix if the key is only held under ano
   assert.equal((await unlock('lock:a', '--prefix', 'blog:')).code, 0)
 })
 
-for (const [obstacle, denied, database, words] of [
+for (const [obstacle, denied, database, words, key = 'lock:a'] of [
   ['may not scan', '-scan', 0, []],
+  ['lacks the prefix, and the key has quotes', '+@all', 0, [], '"lock:a"'],
   ['may not run INFO', '-info', 0, []],
   ['looks in another database', '+@all', 2, []],
   ['looks in another database, with the right prefix', '+@all', 2, ['--prefix', 'shop:']],
@@ -130,7 +127,7 @@ for (const [obstacle, denied, database, words] of [
     await redlock.acquire('lock:a', TTL)
     await cluster.all('ACL', 'SETUSER', 'default', denied)
 
-    const { code, stdout } = await quorlock(cluster.urls, 'unlock', 'lock:a', '--yes', ...words)
+    const { code, stdout } = await quorlock(cluster.urls, 'unlock', key, '--yes', ...words)
     assert.equal(code, 1, stdout)
     assert.match(stdout, /^Cannot tell whether the key is free, .* --prefix.* database/)
   })
