@@ -23,10 +23,7 @@ export async function findHeldElsewhereHint(
 
   const prefixes = new Set((await readMemberships(nodes)).map((membership) => membership.prefix))
 
-  const findLock = async (other: string) => {
-    const permits = (await readKey(nodes, other + name)).flatMap((state) => state.permits)
-    return permits.every(isForeign) ? [] : formatPrefix(other)
-  }
+  const findLock = async (other: string) => ((await hasLock(nodes, other + name)) ? formatPrefix(other) : [])
   const holding = (await Promise.all([...prefixes].sort().map(findLock))).flat()
   if (holding.length === 0) return undefined
 
@@ -47,15 +44,15 @@ export async function findUnusedPlaceHint(
 
   const place = isPrefixGiven ? 'with this keyPrefix' : 'without a keyPrefix'
   const advice = isPrefixGiven
-    ? 'If --prefix is right and your services use database 0, it is free. Otherwise, correct that or the URL.'
+    ? 'If --prefix is right and your services use database 0, it is free. Otherwise, correct --prefix, or put the database into the URL.'
     : "Pass the keyPrefix of your services as --prefix, or '' if they have none. Put their database into the URL, as in " +
       'redis://host:6379/2.'
   return `Cannot tell whether the key is free, because no service ${place} has used this database lately. ${advice}`
 }
 
 /**
- * Whether services use this database, all of their prefixes are known, and no slip in the key hides a lock under one of
- * them. {@link findHeldElsewhereHint} has looked for the key as it was typed.
+ * Whether services use this database, all of their prefixes are known, and the key is free under each of them, even
+ * without the slips that it may have. An earlier search may have been cut short, so this relies on none.
  */
 async function isFreeUnderAllPrefixes(keyspace: Keyspace, nodes: MembershipNode[], name: string): Promise<boolean> {
   if (keyspace.sharded) return false
@@ -64,9 +61,14 @@ async function isFreeUnderAllPrefixes(keyspace: Keyspace, nodes: MembershipNode[
   if (prefixes.size === 0 || !nodes.every(({ isSearchComplete }) => isSearchComplete)) return false
 
   const places = [{ nodes, prefixes: [...prefixes] }]
-  const findSlip = (keyPrefix: string) => findMistypedKeyHint({ keyPrefix, sharded: false, places }, name)
-  const hints = await Promise.all([...prefixes].map(findSlip))
-  return hints.every((hint) => hint === undefined)
+  const isFree = async (keyPrefix: string) =>
+    !(await hasLock(nodes, keyPrefix + name)) &&
+    (await findMistypedKeyHint({ keyPrefix, sharded: false, places }, name)) === undefined
+  return (await Promise.all([...prefixes].map(isFree))).every(Boolean)
+}
+
+async function hasLock(nodes: AdminNode[], redisKey: string): Promise<boolean> {
+  return !(await readKey(nodes, redisKey)).flatMap((state) => state.permits).every(isForeign)
 }
 
 /** Whether the operator may have left the database out, since it is the default and the server may have keys in another. */
