@@ -147,8 +147,9 @@ export class Mirror implements LeaseMirror {
   }
 
   /**
-   * Gives the key the rest of the first TTL, so that it outlasts this process. Once the holder is done, the nodes are left
-   * to keep it, and `close()` need not wait.
+   * Gives the key the rest of the first TTL, so that it outlasts this process. This runs when the key is taken, and again
+   * when the holder is done. Only an extension that begins after that leaves the key to the nodes, so that `close()` need
+   * not wait for it.
    */
   async #extendForTtl(lease: Lease): Promise<void> {
     const { settings } = this.#owner

@@ -210,12 +210,12 @@ export class Connections {
     const connecting = Number(this.#spareCount > 0)
     this.#askedCount += 1
     this.#connectingCount += connecting
-    if (connecting) this.reachability.onRequest()
+    const silence = connecting ? this.reachability.onRequest() : null
 
     const onError = (error: unknown) => {
       this.#askedCount -= 1
       this.#connectingCount -= connecting
-      if (connecting) this.reachability.onFailure()
+      silence?.onFailure()
       if (!request.isSettled) request.fail(isPoolTimeout(error) ? this.#explainDelay(request) : error)
 
       // A pool that has ended fails at once, so a direct call would recurse once for each request in the queue.
@@ -225,7 +225,7 @@ export class Connections {
       this.#askedCount -= 1
       this.#connectingCount -= connecting
       this.#inUseCount += 1
-      if (connecting) this.reachability.onConnect()
+      silence?.onConnect()
       if (request.isSettled) this.release(client, { isReusable: true })
       else request.grant(client)
     }

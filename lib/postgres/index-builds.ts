@@ -15,8 +15,11 @@ import { Transaction } from './transaction'
 /** How long a statement waits before we first ask, and the pause between two questions. */
 const CHECK_INTERVAL_MS = 500
 
-/** The pause after a question has failed, as at a connection limit. Each failure is an entry in the server's log. */
-const PAUSE_AFTER_FAILURE_MS = 10_000
+/** The pause after the server has refused the question, which it logs each time. */
+const PAUSE_AFTER_REFUSAL_MS = 10_000
+
+/** The SQLSTATEs of such a refusal: an access rule violation, or too many connections. */
+const REFUSALS = /^(42|53300)/
 
 /** A statement that is waiting for a lock inside Postgres. */
 interface WaitingStatement {
@@ -61,7 +64,7 @@ export class IndexBuildWatch {
 
     const pauseMs = await this.#evictForBuilds().then(
       () => CHECK_INTERVAL_MS,
-      () => PAUSE_AFTER_FAILURE_MS,
+      (error: { code?: string }) => (REFUSALS.test(String(error.code)) ? PAUSE_AFTER_REFUSAL_MS : CHECK_INTERVAL_MS),
     )
     systemClock.after(pauseMs, () => this.#check(), { unref: true })
   }

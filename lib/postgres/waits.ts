@@ -24,7 +24,7 @@ const TURN_GROWTH = 4
 
 /**
  * The wait so far shows how slow the holders are, and a turn that is shorter than their work would be wasted. But a turn
- * keeps free keys from others, so this alone only stretches it to less than half of their default `wait`.
+ * keeps free keys from other calls, so this rule stretches it to three seconds at most, well below their default `wait`.
  */
 const MIN_TURN_PER_WAIT = 2
 const MAX_STRETCHED_TURN_MS = 3000

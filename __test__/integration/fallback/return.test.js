@@ -84,13 +84,7 @@ for (const [fault, breakProxy] of [
   ['frozen', (proxy) => proxy.toClient.hold()],
 ]) {
   test(`calls do not wait for a fallback that is ${fault} once the nodes are back`, async (t) => {
-    overrideTiming(t, { returnAfter: 600_000 })
-    const { proxy, url } = await startPostgresProxy(t, pg.url)
-    const { cluster, instances } = await setUp(t, [url])
-    const [redlock] = instances
-    await forEachServer('kill')(cluster)
-    await redlock.withLock(uniqueKey(), 20_000, () => {}, PATIENTLY)
-
+    const { cluster, redlock, proxy } = await beginOutage(t)
     await breakProxy(proxy)
     const waiter = redlock.withLock(uniqueKey(), 20_000, isDegraded, PATIENTLY)
     await forEachServer('launch')(cluster)
@@ -101,8 +95,8 @@ for (const [fault, breakProxy] of [
   })
 }
 
-/** An instance whose nodes have just returned, and whose calls stay in Postgres for as long as that works. */
-async function beginReturn(t) {
+/** An instance that has switched to Postgres, and whose calls will stay there for as long as that works. */
+async function beginOutage(t) {
   overrideTiming(t, { returnAfter: 600_000 })
   const { proxy, url } = await startPostgresProxy(t, pg.url)
   const { cluster, instances } = await setUp(t, [url])
@@ -110,6 +104,12 @@ async function beginReturn(t) {
 
   await forEachServer('kill')(cluster)
   await redlock.withLock(uniqueKey(), 20_000, () => {}, PATIENTLY)
+  return { cluster, redlock, proxy }
+}
+
+/** The same instance, once its nodes have returned. */
+async function beginReturn(t) {
+  const { cluster, redlock, proxy } = await beginOutage(t)
   await forEachServer('launch')(cluster)
   await waitFor(() => redlock.stats().nodes.every(({ state }) => state === 'up'))
   return { cluster, redlock, proxy }
