@@ -19,7 +19,7 @@ module.exports = (backend) => {
       environments.push(Object.fromEntries(numbered))
     }
     for (const env of environments) {
-      const redlock = Redlock.fromEnv(env, { ...PATIENT, keyPrefix: backend.keyPrefix })
+      const redlock = Redlock.fromEnv(env, { ...PATIENT, keyPrefix: backend.keyPrefix ?? '' })
       t.after(() => redlock.close({ timeout: 0 }))
       const key = uniqueKey()
       await redlock.acquire(key, 20_000)

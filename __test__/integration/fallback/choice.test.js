@@ -178,7 +178,7 @@ test("a lock of the 'local' fallback excludes all instances and threads in the p
 describe('applications with different prefixes share a fallback', () => {
   const pg = usePostgres()
   const fallbacks = {
-    Postgres: (t, namespace) =>
+    Postgres: (t, namespace = 'quorlock') =>
       new PostgresLockProvider({ pool: openPool(t, pg.url), answerTimeout: 20_000, namespace }),
     'a Redlock': (t, keyPrefix) => createRedlock(t, 'memory:shared fallback', { keyPrefix }),
     'a sharded Redlock': (t, keyPrefix) => createRedlock(t, 'memory:shared fallback', { keyPrefix, sharded: true }),
